@@ -57,8 +57,8 @@ pub struct Response {
     pub body: Vec<u8>,
 }
 
-/// The CA's HTTP service: `POST /v1/enrol`, `/v1/token`, `/v1/renew`, `/v1/call` and `/v1/revocations`. Can be
-/// shared between connections.
+/// The CA's HTTP service: `POST /v1/enrol`, `/v1/token`, `/v1/renew`, `/v1/call` and
+/// `/v1/revocations`. Can be shared between connections.
 #[derive(Debug)]
 pub struct HttpApi {
     ca: Arc<Ca>,
@@ -103,15 +103,17 @@ impl HttpApi {
         self
     }
 
-    /// Enables probing of each member's advertised address. The result is reported to the member, and
-    /// shows promptly when the whole cluster has stopped. Probing can delay a check-in by a few seconds.
+    /// Enables probing of each member's advertised address. The result is reported to the member,
+    /// and shows promptly when the whole cluster has stopped. Probing can delay a check-in by a few
+    /// seconds.
     #[must_use]
     pub fn with_probing(mut self) -> Self {
         self.is_probing = true;
         self
     }
 
-    /// Replaces the rules and keys by which workloads enrol with a token. There are none by default.
+    /// Replaces the rules and keys by which workloads enrol with a token. There are none by
+    /// default.
     pub fn set_trust(&self, trust: Trust) {
         *self.trust.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(trust);
     }
@@ -316,8 +318,9 @@ impl HttpApi {
         }
     }
 
-    /// Handles the check-in of a member that has not joined. If the cluster has stopped, tells the member to start
-    /// it again. Otherwise, makes sure that a full sample of contacts includes the member that checked in last.
+    /// Handles the check-in of a member that has not joined. If the cluster has stopped, tells the
+    /// member to start it again. Otherwise, makes sure that a full sample of contacts includes the
+    /// member that checked in last.
     fn guide(
         &self,
         now: Now,
@@ -370,7 +373,8 @@ impl HttpApi {
         let keys = self.ca.keys()?;
         let mut targets = Vec::new();
         for (member, contact) in &survey.members {
-            // A survey contains only members that have enrolled or checked in, and both requests record the key.
+            // A survey contains only members that have enrolled or checked in, and both requests
+            // record the key.
             let Some(key) = keys.get(member) else { continue };
             targets.extend(targets_of(*member, *key, contact));
         }
@@ -378,7 +382,8 @@ impl HttpApi {
         Ok(matches!(self.ca.host.probe(&targets, &self.ca.root().params), Ok(false)))
     }
 
-    /// Returns whether a member answers at any of its addresses, or `None` if this host cannot send to them.
+    /// Returns whether a member answers at any of its addresses, or `None` if this host cannot send
+    /// to them.
     fn probe_caller(&self, caller: &Caller, contact: &Contact, source: IpAddr) -> Option<bool> {
         // Probing a remote member's loopback address would reach the CA's own host.
         let is_loopback = |ip: IpAddr| ip.to_canonical().is_loopback();
@@ -554,8 +559,8 @@ fn unavailable() -> Response {
     error_response(503, ErrorCode::Unavailable, "the CA is currently unable to issue certificates")
 }
 
-/// Returns the response for a refusal. If the refusal depends on the CA's clock, the response states the CA's time,
-/// so that the member can tell whether a wrong clock is the cause.
+/// Returns the response for a refusal. If the refusal depends on the CA's clock, the response
+/// states the CA's time, so that the member can tell whether a wrong clock is the cause.
 fn refuse(refusal: Refusal, now: Wall) -> Response {
     let (status, code) = match &refusal {
         // A fresh token, the issuer's keys or a corrected clock will arrive without the operator.

@@ -4,12 +4,13 @@ use super::{error::CaError, tokens::Workload};
 use ifrit_core::{MemberId, Wall, certificate::Grant, crypto::PublicKey};
 use redb::{ReadableTable, TableDefinition, WriteTransaction};
 
-/// Tag → id, key, and the time of the latest token. Entries outlive ephemeral certificates. Otherwise a workload
-/// could let its certificate expire to get a new id, and with it new positions on the rings.
+/// Tag → id, key, and the time of the latest token. Entries outlive ephemeral certificates.
+/// Otherwise a workload could let its certificate expire to get a new id, and with it new positions
+/// on the rings.
 const WORKLOADS: TableDefinition<'_, &[u8], StoredBinding> = TableDefinition::new("workloads");
 
-/// Scope → the trust rule that the scope belongs to. A certificate states only its scope, and a restore may lose
-/// the record that names its rule.
+/// Scope → the trust rule that the scope belongs to. A certificate states only its scope, and a
+/// restore may lose the record that names its rule.
 const RULES: TableDefinition<'_, u64, &str> = TableDefinition::new("rules");
 
 /// The fields of a [`Binding`], in order.
@@ -47,7 +48,8 @@ pub(super) fn record_rule(write: &WriteTransaction, workload: &Workload) -> Resu
     Ok(())
 }
 
-/// Returns the rule that has issued a grant, if any workload of its scope is known to have enrolled.
+/// Returns the rule that has issued a grant, if any workload of its scope is known to have
+/// enrolled.
 pub(super) fn rule_of(write: &WriteTransaction, grant: &Grant) -> Result<Option<String>, CaError> {
     let Some(scope) = grant.scope else { return Ok(None) };
     Ok(write.open_table(RULES)?.get(scope)?.map(|rule| rule.value().into()))

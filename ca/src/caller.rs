@@ -1,5 +1,5 @@
-//! Identifies the sender of a request. Nothing here takes the database's write lock, so the service can apply the
-//! sender's rate limit before it takes that lock.
+//! Identifies the sender of a request. Nothing here takes the database's write lock, so the service
+//! can apply the sender's rate limit before it takes that lock.
 
 use super::{
     database::{BY_KEY, Ca, ISSUED},
@@ -48,11 +48,11 @@ pub(super) struct Holder {
 }
 
 impl Ca {
-    /// Identifies a member by its record in the database or, if a restore has lost that record, by the CA's
-    /// signature on its certificate.
+    /// Identifies a member by its record in the database or, if a restore has lost that record, by
+    /// the CA's signature on its certificate.
     ///
-    /// A revoked member is identified too, so that the CA can send it the list that revokes it. Any other member
-    /// must have a certificate that is valid or within its grace period.
+    /// A revoked member is identified too, so that the CA can send it the list that revokes it. Any
+    /// other member must have a certificate that is valid or within its grace period.
     pub(super) fn authenticate(
         &self,
         der: &[u8],
@@ -76,8 +76,8 @@ impl Ca {
             .verify_certificate(der, &key)
             .filter(|certificate| is_recognised(certificate, may_be_lost, skew, now));
 
-        // The record is normally authoritative. The presented certificate counts only if it expires later, which
-        // shows that it was issued after the backup.
+        // The record is normally authoritative. The presented certificate counts only if it expires
+        // later, which shows that it was issued after the backup.
         let recorded_until = record.as_ref().map(CertificateRecord::not_after).transpose()?;
         let unrecorded =
             presented.as_ref().filter(|certificate| Some(certificate.not_after) > recorded_until);
@@ -120,7 +120,8 @@ impl Ca {
             stored.check(now)?;
         }
 
-        // This certificate can decide the id and the grant, and the former root's key may have been stolen.
+        // This certificate can decide the id and the grant, and the former root's key may have been
+        // stolen.
         let previous = previous
             .and_then(|der| self.verify_certificate(der, &key))
             .filter(|certificate| !certificate.is_issued_by_former());

@@ -41,8 +41,8 @@ impl Ca {
         if let Some(checked) = self.checked_time() {
             ephemeral::forget_due(write, checked)?;
         }
-        // Just after a restore, the database may lack running members. A count of zero would make a newcomer start
-        // a second cluster, so the count is withheld.
+        // Just after a restore, the database may lack running members. A count of zero would make a
+        // newcomer start a second cluster, so the count is withheld.
         let is_complete = is_settled(write)?;
 
         let mut table = write.open_table(CHECK_INS)?;
@@ -134,8 +134,8 @@ impl Ca {
         Ok(!check_in.has_left() && silence <= check_in.interval() + GRACE)
     }
 
-    /// Records that a member is at `addr` and will check in again within `interval`. A zero interval
-    /// means that the member has left.
+    /// Records that a member is at `addr` and will check in again within `interval`. A zero
+    /// interval means that the member has left.
     pub(super) fn record_check_in(
         &self,
         write: &WriteTransaction,

@@ -44,8 +44,9 @@ pub(crate) const MEMBER_VALIDITY: Duration = Duration::from_secs(365 * 86_400);
 /// [`Ca::set_grace`]. It covers a long CA outage, or a host that was switched off.
 pub(crate) const RENEWAL_GRACE: Duration = Duration::from_secs(30 * 86_400);
 
-/// Lifetime of an ephemeral certificate in multiples of the max clock skew: 50 minutes by default. Members accept
-/// the certificate for one more max clock skew, so the CA can forget it within an hour.
+/// Lifetime of an ephemeral certificate in multiples of the max clock skew: 50 minutes by default.
+/// Members accept the certificate for one more max clock skew, so the CA can forget it within an
+/// hour.
 const EPHEMERAL_SKEWS: u32 = 5;
 
 /// Minimum lifetime of an ephemeral certificate, for clusters that allow almost no clock skew.
@@ -57,21 +58,21 @@ pub(crate) const AUDIT_MAX: u64 = 100_000;
 /// Database format. Incremented when older versions could no longer use the database safely.
 const FORMAT: u8 = 3;
 
-/// Time for which a fault of the database makes the CA unhealthy. A full disk fails only the writes that need more
-/// space, so a success in between proves nothing.
+/// Time for which a fault of the database makes the CA unhealthy. A full disk fails only the writes
+/// that need more space, so a success in between proves nothing.
 const FAILURE_MEMORY: Duration = Duration::from_secs(30);
 /// Interval between verifications of the open database. Each reads the whole file.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(60);
-/// Minimum interval between requests that may open a failed database again. Each attempt reads and verifies the whole
-/// file, and anybody can send a request.
+/// Minimum interval between requests that may open a failed database again. Each attempt reads and
+/// verifies the whole file, and anybody can send a request.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
-/// Minimum time before the root's expiry at which the CA begins to warn. It begins earlier if the root's expiry
-/// already shortens new certificates.
+/// Minimum time before the root's expiry at which the CA begins to warn. It begins earlier if the
+/// root's expiry already shortens new certificates.
 const ROOT_WARNING: Duration = Duration::from_secs(90 * 86_400);
 /// Interval between reviews, each of which repeats all warnings for the operator.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(86_400);
-/// Delay of a review after an event that may cause a warning. A review reads all certificates, and after a restore,
-/// many members return within seconds.
+/// Delay of a review after an event that may cause a warning. A review reads all certificates, and
+/// after a restore, many members return within seconds.
 const REVIEW_DELAY: Duration = Duration::from_secs(5);
 
 /// Source recorded in the audit log for operator commands.
@@ -93,8 +94,8 @@ pub(super) const AUDIT: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("
 
 /// A CA and its database, which stays locked by this process until the value is dropped.
 ///
-/// After an I/O error, such as a full disk, or if the file has been replaced, the next operation opens the
-/// database again.
+/// After an I/O error, such as a full disk, or if the file has been replaced, the next operation
+/// opens the database again.
 #[derive(Debug)]
 pub struct Ca {
     pub(super) host: Arc<dyn Host>,
@@ -106,7 +107,8 @@ pub struct Ca {
     /// The current signer. Writers read it from within their transaction, so that they never sign
     /// with a root that has since been replaced.
     pub(super) authority: RwLock<Arc<Authority>>,
-    /// Starts again whenever the database is reopened, because a restore may have replaced the file.
+    /// Starts again whenever the database is reopened, because a restore may have replaced the
+    /// file.
     uptime: Mutex<Uptime>,
     health: Mutex<Health>,
     step_guard: Mutex<StepGuard>,
@@ -138,13 +140,14 @@ impl Ca {
     /// with mode 0700 if it does not exist.
     ///
     /// # Errors
-    /// Returns [`Exists`](crate::CaErrorKind::Exists) if `dir` already contains a CA, which is left unchanged. Other
-    /// errors, and a crash, leave either a complete CA behind or none.
+    /// Returns [`Exists`](crate::CaErrorKind::Exists) if `dir` already contains a CA, which is left
+    /// unchanged. Other errors, and a crash, leave either a complete CA behind or none.
     pub fn init(dir: &Path, spec: &ClusterSpec, now: Wall) -> Result<Self, CaError> {
         Self::init_on(host::system(), dir, spec, now, |_| Ok(()))
     }
 
-    /// Like [`Ca::init`], but on any host, and the CA comes into being only after `configure` has succeeded.
+    /// Like [`Ca::init`], but on any host, and the CA comes into being only after `configure` has
+    /// succeeded.
     ///
     /// # Errors
     /// Also returns the error of `configure`.
@@ -220,9 +223,11 @@ impl Ca {
     /// Verifies the database in `dir`, and opens it.
     ///
     /// # Errors
-    /// Returns [`Missing`](crate::CaErrorKind::Missing), [`Busy`](crate::CaErrorKind::Busy), or a database error. Returns [`Unusable`](crate::CaErrorKind::Unusable) if
-    /// the file is damaged, and [`Unusable`](crate::CaErrorKind::Unusable) or [`Unusable`](crate::CaErrorKind::Unusable) if its format is unsupported. Returns
-    /// [`Unusable`](crate::CaErrorKind::Unusable) if it has replaced a database with a later key. In these cases, nothing is changed.
+    /// Returns [`Missing`](crate::CaErrorKind::Missing), [`Busy`](crate::CaErrorKind::Busy), or a
+    /// database error. Returns [`Unusable`](crate::CaErrorKind::Unusable) if the file is damaged,
+    /// and [`Unusable`](crate::CaErrorKind::Unusable) or [`Unusable`](crate::CaErrorKind::Unusable)
+    /// if its format is unsupported. Returns [`Unusable`](crate::CaErrorKind::Unusable) if it has
+    /// replaced a database with a later key. In these cases, nothing is changed.
     pub fn open(dir: &Path) -> Result<Self, CaError> {
         Self::open_on(host::system(), dir)
     }
@@ -246,11 +251,12 @@ impl Ca {
         Ok(ca)
     }
 
-    /// Verifies the database in `dir`, such as a backup, and returns its root. Changes nothing, and needs only
-    /// read access.
+    /// Verifies the database in `dir`, such as a backup, and returns its root. Changes nothing, and
+    /// needs only read access.
     ///
     /// # Errors
-    /// Same as [`Ca::open`]. The result says nothing about a database that a running CA is writing to.
+    /// Same as [`Ca::open`]. The result says nothing about a database that a running CA is writing
+    /// to.
     pub fn verify(dir: &Path) -> Result<Root, CaError> {
         let path = find(&host::System, dir)?;
         #[expect(
@@ -285,8 +291,8 @@ impl Ca {
         self.health.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns `true` if the database can be read, and has had no fault in the last 30 s of [ticks](Ca::tick). Also
-    /// verifies its file once a minute, and logs the beginning of a fault.
+    /// Returns `true` if the database can be read, and has had no fault in the last 30 s of
+    /// [ticks](Ca::tick). Also verifies its file once a minute, and logs the beginning of a fault.
     pub fn is_healthy(&self) -> bool {
         let now = self.health().now;
         if !self.may_serve(now) {
@@ -306,8 +312,8 @@ impl Ca {
         health.failed_at.is_none_or(|at| health.now.since(at) > FAILURE_MEMORY)
     }
 
-    /// Verifies the open file periodically. Otherwise redb's cache would hide damage to the file until the next
-    /// start.
+    /// Verifies the open file periodically. Otherwise redb's cache would hide damage to the file
+    /// until the next start.
     fn verify_if_due(&self) -> Result<(), CaError> {
         {
             let mut health = self.health();
@@ -368,8 +374,8 @@ impl Ca {
     }
 
     /// Starts a transaction that uses two-phase commit. With single-phase commit, redb can lose
-    /// committed data if it crashes again during recovery. It would also identify the last commit by
-    /// checksums, which an attacker could try to forge.
+    /// committed data if it crashes again during recovery. It would also identify the last commit
+    /// by checksums, which an attacker could try to forge.
     pub(super) fn begin(&self) -> Result<WriteTransaction, CaError> {
         let mut write = self.storage()?.db.begin_write()?;
         write.set_two_phase_commit(true);
@@ -401,11 +407,12 @@ impl Ca {
         self.step_guard.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Tells the CA that its service is running, and what time it is. Call this every second or so, as
-    /// [`Server`](super::Server) does. [`HttpApi`](super::HttpApi) also calls it for each request.
+    /// Tells the CA that its service is running, and what time it is. Call this every second or so,
+    /// as [`Server`](super::Server) does. [`HttpApi`](super::HttpApi) also calls it for each
+    /// request.
     ///
-    /// Without ticks, no member's check-in becomes overdue, the restrictions after a restore never end, and expired
-    /// records are not deleted.
+    /// Without ticks, no member's check-in becomes overdue, the restrictions after a restore never
+    /// end, and expired records are not deleted.
     pub fn tick(&self, now: Now) {
         let skew = self.root().params.max_clock_skew();
         if let Some(step_ms) = self.step_guard().on_tick(now, skew, ephemeral_lifetime(skew)) {
@@ -453,13 +460,15 @@ impl Ca {
         Ok(())
     }
 
-    /// Schedules a review, late enough for the current transaction to have committed. Each call restarts the delay.
+    /// Schedules a review, late enough for the current transaction to have committed. Each call
+    /// restarts the delay.
     pub(super) fn review_soon(&self) {
         let mut health = self.health();
         health.next_review = health.now + REVIEW_DELAY;
     }
 
-    /// Returns a warning for each name that several members hold. Only the operator knows which of them should stay.
+    /// Returns a warning for each name that several members hold. Only the operator knows which of
+    /// them should stay.
     fn name_warnings(&self, now: Wall) -> Result<Vec<String>, CaError> {
         let mut warnings = Vec::new();
         for (name, rows) in self.named_records()? {
@@ -478,7 +487,8 @@ impl Ca {
         Ok(warnings)
     }
 
-    /// Returns a warning if the root ends soon, has ended, or has replaced a key at a time in the future.
+    /// Returns a warning if the root ends soon, has ended, or has replaced a key at a time in the
+    /// future.
     fn root_warning(&self, now: Wall) -> Result<Option<String>, CaError> {
         let root = self.root();
         if let Some(former) = root.former().filter(|former| former.until > now)
@@ -547,8 +557,8 @@ impl Ca {
     /// Sets the lifetime of certificates issued from now on. The default is 365 days.
     ///
     /// # Errors
-    /// Returns [`Invalid`](crate::CaErrorKind::Invalid) if the lifetime is too short for the cluster's clock
-    /// skew, or a database error. The database is left unchanged.
+    /// Returns [`Invalid`](crate::CaErrorKind::Invalid) if the lifetime is too short for the
+    /// cluster's clock skew, or a database error. The database is left unchanged.
     pub fn set_lifetime(&self, lifetime: Duration) -> Result<(), CaError> {
         let min = self.root().params.certificate_lifetime_min();
         if lifetime < min {
@@ -625,8 +635,8 @@ fn find(host: &dyn Host, dir: &Path) -> Result<PathBuf, CaError> {
     }
 }
 
-/// Fails if the root file shows that `dir` has held another cluster, or a later key than `root`'s. Members would
-/// refuse such a CA.
+/// Fails if the root file shows that `dir` has held another cluster, or a later key than `root`'s.
+/// Members would refuse such a CA.
 fn check_root_file(host: &dyn Host, dir: &Path, root: &Root) -> Result<(), CaError> {
     // The file is only a copy, and is written again if it is missing or damaged.
     let Ok(last) = load_root_on(host, dir) else { return Ok(()) };

@@ -1,9 +1,10 @@
 //! The operator's decisions since a restore, which take precedence over whatever members return.
 //!
-//! Changes of roles, and issues of the root, are ordered by their dates: a later one supersedes an earlier one. A
-//! restored CA does not know which dates it has used since its backup, and its clock may be behind those dates. A
-//! lost change could then override a new one. The CA therefore remembers the changes that the operator makes during
-//! its recovery. Whenever a member shows it a later date, the CA signs those changes again with an even later date.
+//! Changes of roles, and issues of the root, are ordered by their dates: a later one supersedes an
+//! earlier one. A restored CA does not know which dates it has used since its backup, and its clock
+//! may be behind those dates. A lost change could then override a new one. The CA therefore
+//! remembers the changes that the operator makes during its recovery. Whenever a member shows it a
+//! later date, the CA signs those changes again with an even later date.
 
 use super::{database::META, error::CaError, rows::Row};
 use ifrit_core::MemberId;
@@ -59,8 +60,8 @@ pub(super) fn save_timing(write: &WriteTransaction) -> Result<(), CaError> {
     Ok(())
 }
 
-/// Forgets all decisions, because the database has been restored again. The operator may have reversed them after
-/// the backup.
+/// Forgets all decisions, because the database has been restored again. The operator may have
+/// reversed them after the backup.
 pub(super) fn forget(write: &WriteTransaction) -> Result<(), CaError> {
     write.delete_table(ROLES)?;
     write.open_table(META)?.remove(TIMING)?;

@@ -1,5 +1,5 @@
-//! Forgets ephemeral members and superseded certificates, so that the database grows neither with turnover nor
-//! with renewals.
+//! Forgets ephemeral members and superseded certificates, so that the database grows neither with
+//! turnover nor with renewals.
 
 use super::{
     database::{AUDIT, BY_KEY, ISSUED},

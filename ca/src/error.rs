@@ -86,7 +86,8 @@ pub enum Reason {
         /// What is wrong with it.
         reason: String,
     },
-    /// The database has been replaced by that of another cluster, or by a backup from before a rotation.
+    /// The database has been replaced by that of another cluster, or by a backup from before a
+    /// rotation.
     #[error("the database in {} belongs to another cluster than {ROOT_FILE}, or has an earlier key, so members would refuse \
              this CA: restore a backup that has the latest key, or remove {ROOT_FILE} if no member uses that root; nothing \
              was changed", .0.display())]

@@ -1,4 +1,5 @@
-//! Shared with the `ifrit` command and the simulator, which pin this crate's exact version. Exempt from semver.
+//! Shared with the `ifrit` command and the simulator, which pin this crate's exact version. Exempt
+//! from semver.
 
 pub use crate::{
     connections::{BusyGuard, ConnectionLimiter, ConnectionPermit},

@@ -72,7 +72,8 @@ impl Ca {
     /// (R9).
     ///
     /// # Errors
-    /// Returns [`NotYet`](crate::CaErrorKind::NotYet) or a database error. The database is left unchanged.
+    /// Returns [`NotYet`](crate::CaErrorKind::NotYet) or a database error. The database is left
+    /// unchanged.
     pub fn invite(
         &self,
         ca: &str,
@@ -108,8 +109,8 @@ impl Ca {
             check_settled(&write)?;
         }
 
-        // Pruning normally waits until the wall clock has proved steady. That never happens in a CA that runs only
-        // briefly, so a full table is pruned by the current time.
+        // Pruning normally waits until the wall clock has proved steady. That never happens in a CA
+        // that runs only briefly, so a full table is pruned by the current time.
         let is_full = write.open_table(INVITES)?.len()? >= INVITES_MAX;
         if let Some(until) = if is_full { Some(now) } else { self.checked_time() } {
             prune_invites(&write, until)?;
@@ -153,7 +154,8 @@ impl Ca {
     /// operation is idempotent.
     ///
     /// # Errors
-    /// Returns [`NotFound`](crate::CaErrorKind::NotFound) if no invite has this ID. The database is left unchanged.
+    /// Returns [`NotFound`](crate::CaErrorKind::NotFound) if no invite has this ID. The database is
+    /// left unchanged.
     pub fn uninvite(&self, id: &str, now: Wall) -> Result<InviteRow, CaError> {
         let write = self.begin()?;
         let row = {
@@ -218,7 +220,8 @@ impl Ca {
         table.get(&invite[..])?.map(|stored| InviteRecord::decode(stored.value())).transpose()
     }
 
-    /// Checks an invite for a key that has already consumed a use. Fails if the invite has expired or was withdrawn.
+    /// Checks an invite for a key that has already consumed a use. Fails if the invite has expired
+    /// or was withdrawn.
     pub(super) fn check_reusable(&self, invite: &Hash, now: Wall) -> Result<(), Refusal> {
         let stored = self.stored_invite(invite)?.ok_or(Refusal::UnknownInvite)?;
         match stored.check(now) {
@@ -227,8 +230,9 @@ impl Ca {
         }
     }
 
-    /// Checks that a grant is valid and that its name is free. A name is taken if an open invite has it, or if a
-    /// renewable certificate of anyone but `member` has it. The tables are scanned only if the grant has a name.
+    /// Checks that a grant is valid and that its name is free. A name is taken if an open invite
+    /// has it, or if a renewable certificate of anyone but `member` has it. The tables are scanned
+    /// only if the grant has a name.
     pub(super) fn check_grant(
         &self,
         write: &WriteTransaction,

@@ -76,9 +76,9 @@ impl Ca {
         let write = self.begin()?;
         let last = last_issued(&write, key)?;
 
-        // A key belongs to exactly one member, so enrolling with a second invite renews that member's certificate.
-        // If the database has no record of the key, for example after a restore, the id comes from the certificate
-        // that the applicant presents.
+        // A key belongs to exactly one member, so enrolling with a second invite renews that
+        // member's certificate. If the database has no record of the key, for example after a
+        // restore, the id comes from the certificate that the applicant presents.
         let known_id = last.as_ref().map(CertificateRecord::id).transpose()?;
         let id = known_id
             .or_else(|| previous.as_ref().map(|old| old.id))
@@ -107,12 +107,14 @@ impl Ca {
             Some(grant) if is_retry => grant,
             Some(grant) => {
                 consume_invite(&write, invite, now)?;
-                // Keep the first invite on record, so that revoking that invite still finds this member.
+                // Keep the first invite on record, so that revoking that invite still finds this
+                // member.
                 invite_id = last.map_or_else(|| Some(UNKNOWN_INVITE.into()), |last| last.invite);
                 grant
             }
-            // If the CA's clock was behind, the first certificate may have arrived expired. The key has already
-            // consumed a use of the invite, so its retry consumes none, and keeps the roles granted since.
+            // If the CA's clock was behind, the first certificate may have arrived expired. The key
+            // has already consumed a use of the invite, so its retry consumes none, and keeps the
+            // roles granted since.
             None if is_retry => {
                 self.check_reusable(invite, now)?;
                 last.expect("a retry has a record").grant
@@ -120,8 +122,8 @@ impl Ca {
             None => consume_invite(&write, invite, now)?,
         };
 
-        // The invite's name may be taken, if a restore has reopened the invite, or if a clock that was ahead made
-        // the name's holder seem expired.
+        // The invite's name may be taken, if a restore has reopened the invite, or if a clock that
+        // was ahead made the name's holder seem expired.
         self.check_name(&write, &grant, id, now)?;
 
         let member = Subject { id, key, invite: invite_id, grant, presented: previous.as_ref() };
@@ -135,9 +137,9 @@ impl Ca {
         Ok(Enrolled { certificate, contacts, is_duplicate: false })
     }
 
-    /// Returns the applicant's existing grant, if the applicant must keep it instead of receiving the invite's
-    /// grant. Peers may still hold the old certificate, so an ID keeps its grant while that certificate is
-    /// renewable.
+    /// Returns the applicant's existing grant, if the applicant must keep it instead of receiving
+    /// the invite's grant. Peers may still hold the old certificate, so an ID keeps its grant while
+    /// that certificate is renewable.
     ///
     /// Fails for a workload, which cannot replace its token with an invite.
     fn kept_grant(
@@ -229,8 +231,9 @@ impl Ca {
             return Err(Refusal::NeedsToken);
         }
         if last.not_after()? < now {
-            // The operator may have extended the grace period. Under the shorter period, the name of this expired
-            // certificate may have become free, and another member may have taken it.
+            // The operator may have extended the grace period. Under the shorter period, the name
+            // of this expired certificate may have become free, and another member may have taken
+            // it.
             self.check_name(&write, &last.grant, caller.id, now)?;
         }
 
@@ -276,7 +279,8 @@ impl Ca {
         interval: Duration,
         now: Wall,
     ) -> Result<(Contacts, bool), Refusal> {
-        // The response to a check-in carries the revocation lists, so first make sure that they are complete.
+        // The response to a check-in carries the revocation lists, so first make sure that they are
+        // complete.
         self.restore_entries(now)?;
 
         let write = self.begin()?;
@@ -320,8 +324,8 @@ impl Ca {
         // Another request may have recorded the certificate before the write lock was taken.
         let last = last_issued(write, key)?;
         let recorded_until = last.as_ref().map(CertificateRecord::not_after).transpose()?;
-        // A renewed certificate never expires before the old one, so a later expiry proves that the certificate is
-        // newer than the record.
+        // A renewed certificate never expires before the old one, so a later expiry proves that the
+        // certificate is newer than the record.
         match presented {
             Some(certificate) if Some(certificate.not_after) > recorded_until => {
                 let recovered = self.recover(write, caller, certificate, last, now)?;
@@ -340,8 +344,9 @@ impl Ca {
         last: Option<CertificateRecord>,
         now: Wall,
     ) -> Result<CertificateRecord, Refusal> {
-        // An attacker who has stolen the former root's key could sign a certificate with an existing member's id
-        // and the attacker's own key. Such a certificate is therefore accepted only for an unknown id.
+        // An attacker who has stolen the former root's key could sign a certificate with an
+        // existing member's id and the attacker's own key. Such a certificate is therefore accepted
+        // only for an unknown id.
         if certificate.is_issued_by_former() && !records(write, |row| row.is_of(id))?.is_empty() {
             return Err(Refusal::NotRenewable);
         }
@@ -349,8 +354,8 @@ impl Ca {
         // Certificates are backdated by the max clock skew.
         let issued = certificate.not_before + self.root().params.max_clock_skew();
         let grant = certificate.grant();
-        // The issue time stands in for the time of the workload's token. It is capped at `now`, because a time in
-        // the future would keep the workload's replacement from superseding it.
+        // The issue time stands in for the time of the workload's token. It is capped at `now`,
+        // because a time in the future would keep the workload's replacement from superseding it.
         if grant.scope.is_some() && !bind(write, id, key, issued.min(now))? {
             return Err(Refusal::OtherKey);
         }
@@ -360,7 +365,8 @@ impl Ca {
             self.supersede(write, id, &grant, None, now)?;
         }
 
-        // If the clock was behind when the certificate was issued, the recorded one starts later and supersedes it.
+        // If the clock was behind when the certificate was issued, the recorded one starts later
+        // and supersedes it.
         let last_der = last.as_ref().map(CertificateRecord::der).transpose()?;
         let previous = last_der.and_then(|der| Certificate::parse(&der, &self.root()).ok());
         let postdated = postdated_start(last.as_ref(), previous.as_ref(), certificate.not_before);
@@ -381,9 +387,10 @@ impl Ca {
         // The operator may have given this member's name to another member since the restore.
         self.review_soon();
 
-        // The certificate may have a revision of roles that overrides the operator's changes since the restore,
-        // which must then be repeated. A certificate from the former root does not count. If that root's key was
-        // stolen, the certificate could have any revision, and an id with another member's suffix.
+        // The certificate may have a revision of roles that overrides the operator's changes since
+        // the restore, which must then be repeated. A certificate from the former root does not
+        // count. If that root's key was stolen, the certificate could have any revision, and an id
+        // with another member's suffix.
         if certificate.is_issued_by_former()
             || !self.reassert_roles(write, &id.suffix(), revision, now)?
         {
@@ -410,11 +417,13 @@ impl Ca {
         })
     }
 
-    /// Returns `true` if a renewal should return the latest certificate again, instead of issuing a new one.
+    /// Returns `true` if a renewal should return the latest certificate again, instead of issuing a
+    /// new one.
     ///
-    /// The certificate must be recent, valid, from the current root, and have the member's current grant. A new
-    /// certificate is also due once it can supersede a certificate that outranks the latest one: either an earlier
-    /// [postdated](Ca::is_postdated) certificate, or the one that the member has `presented`.
+    /// The certificate must be recent, valid, from the current root, and have the member's current
+    /// grant. A new certificate is also due once it can supersede a certificate that outranks the
+    /// latest one: either an earlier [postdated](Ca::is_postdated) certificate, or the one that the
+    /// member has `presented`.
     pub(super) fn is_recent(
         &self,
         last: &CertificateRecord,
@@ -429,8 +438,9 @@ impl Ca {
                 && presented.is_none_or(|presented| !presented.supersedes(&certificate))
         };
 
-        // A member schedules its renewal by the lifetime of the certificate that it has. If the operator has since
-        // configured a longer lifetime, that renewal must not count as too early.
+        // A member schedules its renewal by the lifetime of the certificate that it has. If the
+        // operator has since configured a longer lifetime, that renewal must not count as too
+        // early.
         let issued = Wall::from_unix_millis(last.at_ms);
         let lifetime = self.lifetime(&last.grant)?.min(last.not_after()?.since(issued));
 
@@ -442,14 +452,15 @@ impl Ca {
             && Certificate::parse(&last.der()?, &self.root()).is_ok_and(is_current))
     }
 
-    /// Returns `true` if the certificate is *postdated*: its issue time is in the future, so it is not valid yet.
-    /// Either the CA's clock was ahead at that time, or it is behind now.
+    /// Returns `true` if the certificate is *postdated*: its issue time is in the future, so it is
+    /// not valid yet. Either the CA's clock was ahead at that time, or it is behind now.
     fn is_postdated(&self, issued: &CertificateRecord, now: Wall) -> bool {
         self.is_in_future(Wall::from_unix_millis(issued.at_ms), now)
     }
 
-    /// Returns `true` if the CA can issue a certificate that supersedes one with this `start`, and that is valid at
-    /// once. Certificates state their times in whole seconds, so it must start at least a second later.
+    /// Returns `true` if the CA can issue a certificate that supersedes one with this `start`, and
+    /// that is valid at once. Certificates state their times in whole seconds, so it must start at
+    /// least a second later.
     fn can_supersede(&self, start: Wall, now: Wall) -> bool {
         !self.is_in_future(start + Duration::from_secs(1), now)
     }
@@ -485,8 +496,9 @@ impl Ca {
         let last = last_issued(write, key)?;
         let last_der = last.as_ref().map(CertificateRecord::der).transpose()?;
         let last_expiry = match &last {
-            // A rotation ends old certificates with its overlap. If the CA's clock is behind, that end may already
-            // have passed for the members, so use the expiry in the certificate itself.
+            // A rotation ends old certificates with its overlap. If the CA's clock is behind, that
+            // end may already have passed for the members, so use the expiry in the certificate
+            // itself.
             Some(last) if self.is_postdated(last, now) => last.not_after()?,
             Some(last) => self.effective_expiry(&last.der()?)?,
             None => now,
@@ -494,7 +506,8 @@ impl Ca {
         let mut not_after = (now + self.lifetime(&grant)?).max(last_expiry).min(root.not_after);
 
         let serial = next_serial(write)?;
-        // The grant may come from a trust rule or a recovered certificate, and so contain withdrawn roles.
+        // The grant may come from a trust rule or a recovered certificate, and so contain withdrawn
+        // roles.
         remove_withdrawn(&write.open_table(REVOKED)?, &id, &mut grant)?;
 
         // New roles must supersede the old ones, even within the same second. Peers prefer the
@@ -505,8 +518,8 @@ impl Ca {
             not_before = not_before.max(now.min(previous.not_before + Duration::from_secs(1)));
         }
 
-        // The member adopts the new certificate only if it supersedes the one that the member holds. After a clock
-        // fault or a restore, that need not be the one on record.
+        // The member adopts the new certificate only if it supersedes the one that the member
+        // holds. After a clock fault or a restore, that need not be the one on record.
         if let Some(presented) = presented
             && !presented.is_issued_by_former()
             && self.can_supersede(presented.not_before, now)
@@ -514,17 +527,19 @@ impl Ca {
             not_before = not_before.max(presented.not_before + Duration::from_secs(1));
         }
 
-        // Peers prefer the certificate with the later start time. Once a postdated certificate becomes valid,
-        // anybody can therefore replay it to displace the certificate that is issued here (R18).
+        // Peers prefer the certificate with the later start time. Once a postdated certificate
+        // becomes valid, anybody can therefore replay it to displace the certificate that is issued
+        // here (R18).
         let mut postdated = postdated_start(last.as_ref(), previous.as_ref(), now);
         match postdated {
-            // A certificate with a later start would not be valid yet. Limit the expiry instead, so that a replay
-            // does not shorten the member's validity.
+            // A certificate with a later start would not be valid yet. Limit the expiry instead, so
+            // that a replay does not shorten the member's validity.
             Some(start) if !self.can_supersede(start, now) => {
                 not_after = not_after.min(last_expiry);
             }
             Some(start) => {
-                // A later start supersedes the postdated certificate for good, so the record can forget it.
+                // A later start supersedes the postdated certificate for good, so the record can
+                // forget it.
                 not_before = not_before.max(start + Duration::from_secs(1));
                 postdated = None;
             }
@@ -540,8 +555,8 @@ impl Ca {
         Ok(der)
     }
 
-    /// Generates a member ID. The CA chooses IDs so that an attacker cannot search for an ID that is adjacent to
-    /// a victim on the rings.
+    /// Generates a member ID. The CA chooses IDs so that an attacker cannot search for an ID that
+    /// is adjacent to a victim on the rings.
     pub(super) fn random_id(&self) -> MemberId {
         MemberId(self.host.random())
     }
@@ -562,8 +577,9 @@ impl Ca {
         let old_serial =
             write.open_table(BY_KEY)?.insert(&key.0[..], serial)?.map(|old| old.value());
 
-        // Schedule the deletion of the old record, unless its invite or name differs from the new record's. In that
-        // case, revocation by invite and the lookup of a name's holder still need the old record.
+        // Schedule the deletion of the old record, unless its invite or name differs from the new
+        // record's. In that case, revocation by invite and the lookup of a name's holder still need
+        // the old record.
         if let Some((old, old_serial)) = superseded.zip(old_serial)
             && (&old.invite, &old.grant.name) == (&row.invite, &row.grant.name)
         {
@@ -593,8 +609,9 @@ pub(super) struct Subject<'a> {
     pub(super) presented: Option<&'a Certificate>,
 }
 
-/// Returns the start time of a member's postdated certificate, unless a later certificate has superseded it. `last`
-/// is the member's latest record, and `certificate` is the certificate in that record.
+/// Returns the start time of a member's postdated certificate, unless a later certificate has
+/// superseded it. `last` is the member's latest record, and `certificate` is the certificate in
+/// that record.
 fn postdated_start(
     last: Option<&CertificateRecord>,
     certificate: Option<&Certificate>,
@@ -603,7 +620,8 @@ fn postdated_start(
     // Any certificate from the current root supersedes those from earlier roots.
     let certificate = certificate.filter(|certificate| !certificate.is_issued_by_former())?;
 
-    // Either the latest certificate is postdated itself, or its record remembers an earlier postdated certificate.
+    // Either the latest certificate is postdated itself, or its record remembers an earlier
+    // postdated certificate.
     let recorded = last.and_then(|last| last.postdated_ms).map(Wall::from_unix_millis);
     let latest = Some(certificate.not_before).filter(|start| *start > now);
     recorded.max(latest)
@@ -621,7 +639,8 @@ fn next_serial(write: &WriteTransaction) -> Result<u64, CaError> {
         meta.get("serial")?.and_then(|last| last.value().try_into().ok()).map(u64::from_be_bytes);
     let recorded = write.open_table(ISSUED)?.last()?.map(|(serial, _)| serial.value());
 
-    // The table alone is not enough: its last record may have been deleted, and that number must not be reused.
+    // The table alone is not enough: its last record may have been deleted, and that number must
+    // not be reused.
     let serial = counted.max(recorded).unwrap_or(1) + 1;
     meta.insert("serial", &serial.to_be_bytes()[..])?;
     Ok(serial)

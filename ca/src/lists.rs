@@ -19,8 +19,8 @@ use serde::{Deserialize, Serialize};
 pub struct IssuedRow {
     /// ID of the member.
     pub id: String,
-    /// Serial number of the certificate. A certificate that was recovered after a restore appears under a new
-    /// number.
+    /// Serial number of the certificate. A certificate that was recovered after a restore appears
+    /// under a new number.
     pub serial: u64,
     /// Current state of the certificate.
     pub state: CertificateState,
@@ -57,13 +57,14 @@ pub enum CertificateState {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct LogRow {
-    /// Sequence number of the entry. It is the key in the database, and not part of the stored record.
+    /// Sequence number of the entry. It is the key in the database, and not part of the stored
+    /// record.
     #[serde(default)]
     pub number: u64,
     /// Timestamp, in milliseconds since the Unix epoch.
     pub at_ms: u64,
-    /// The action: `init`, `invite`, `uninvite`, `enrol`, `renew`, `issue`, `roles`, `revoke`, `rotate`,
-    /// `timing`, or `recover` for something that a member returned after a restore.
+    /// The action: `init`, `invite`, `uninvite`, `enrol`, `renew`, `issue`, `roles`, `revoke`,
+    /// `rotate`, `timing`, or `recover` for something that a member returned after a restore.
     pub what: String,
     /// The affected member, or other details.
     pub detail: String,

@@ -12,10 +12,12 @@ pub(super) struct Names<'a> {
     pub(super) parts: Vec<String>,
 }
 
-/// Returns the patterns that have a claim to `name`: those that fit it, unless another that fits is narrower.
+/// Returns the patterns that have a claim to `name`: those that fit it, unless another that fits is
+/// narrower.
 ///
-/// Whoever creates a pod chooses its name. A workload therefore gets a name only if all these patterns belong to
-/// its own namespace. Otherwise it could take a name that another namespace is about to use.
+/// Whoever creates a pod chooses its name. A workload therefore gets a name only if all these
+/// patterns belong to its own namespace. Otherwise it could take a name that another namespace is
+/// about to use.
 pub(super) fn name_owners<'a, 'b>(name: &str, patterns: &'a [Names<'b>]) -> Vec<&'a Names<'b>> {
     let fitting: Vec<_> = patterns.iter().filter(|names| fits(name, &names.parts)).collect();
     let covers = |wide: &Names<'_>, narrow: &Names<'_>| fits(&narrow.parts.join(ANY), &wide.parts);

@@ -1,10 +1,10 @@
 //! Decides what a workload gets: its identity, its roles and its name.
 //!
-//! Everything here is a pure function. [`tokens`](super::tokens) supplies what the token attests, and
-//! [`workloads`](super::workloads) loads the [`History`] and stores the outcome.
+//! Everything here is a pure function. [`tokens`](super::tokens) supplies what the token attests,
+//! and [`workloads`](super::workloads) loads the [`History`] and stores the outcome.
 //!
-//! The second half of a workload's id is its [tag](Workload::tag), so that a restored CA recognises the
-//! workload in a certificate or a revocation. The first half is random.
+//! The second half of a workload's id is its [tag](Workload::tag), so that a restored CA recognises
+//! the workload in a certificate or a revocation. The first half is random.
 
 use super::{
     error::Refusal,
@@ -59,10 +59,11 @@ pub(super) fn identity(
     }
 }
 
-/// Returns the rule's grant, plus the roles that the operator has added to this member under the same rule.
-/// The operator's withdrawals are applied when the certificate is issued.
+/// Returns the rule's grant, plus the roles that the operator has added to this member under the
+/// same rule. The operator's withdrawals are applied when the certificate is issued.
 ///
-/// A [contested](Workload::withheld) name is kept if the member has it already, so a new rule renames nobody.
+/// A [contested](Workload::withheld) name is kept if the member has it already, so a new rule
+/// renames nobody.
 pub(super) fn grant(history: &History, workload: &Workload) -> Grant {
     let mut grant = workload.grant.clone();
     // Among equal revisions, `max_by_key` returns the last: the recorded certificate.
@@ -83,14 +84,18 @@ pub(super) fn grant(history: &History, workload: &Workload) -> Grant {
 /// How a workload obtains the name in its grant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NameClaim {
-    /// The workload's recorded certificate has the name and is valid, so nobody else can have taken the name.
+    /// The workload's recorded certificate has the name and is valid, so nobody else can have taken
+    /// the name.
     Held,
-    /// The workload is new. It replaces the name's holders in its own scope whose tokens are older than this time.
+    /// The workload is new. It replaces the name's holders in its own scope whose tokens are older
+    /// than this time.
     Replaces(Wall),
-    /// The workload has a valid certificate with the name, but a restored CA lacks that certificate. Holders in
-    /// other scopes can have taken the name only because of the restore, so they lose it.
+    /// The workload has a valid certificate with the name, but a restored CA lacks that
+    /// certificate. Holders in other scopes can have taken the name only because of the restore, so
+    /// they lose it.
     Reclaims,
-    /// The name must be free. A workload that returns after a pause must not supersede its own replacement.
+    /// The name must be free. A workload that returns after a pause must not supersede its own
+    /// replacement.
     MustBeFree,
 }
 

@@ -1,25 +1,25 @@
 //! Decides whether the cluster has stopped, so that a member may start it again (R9).
 //!
-//! Waiting for overdue check-ins would take too long: up to two hours in a large cluster. Instead, the CA probes
-//! all joined members, which is called a *survey*. It concludes that no joined member is left if none of them
-//! answers, and either
+//! Waiting for overdue check-ins would take too long: up to two hours in a large cluster. Instead,
+//! the CA probes all joined members, which is called a *survey*. It concludes that no joined member
+//! is left if none of them answers, and either
 //!
 //! * each of them has answered one before, or
 //! * none has checked in for [`SILENCE`], during which other requests have arrived.
 //!
 //! A failed probe says nothing about a member that has never been reached, because a firewall may
-//! separate the CA from a running cluster. This state is not stored, so after a restart of the CA only
-//! the second condition applies.
+//! separate the CA from a running cluster. This state is not stored, so after a restart of the CA
+//! only the second condition applies.
 
 use ifrit_core::{MemberId, Mono};
 use ifrit_node::Contact;
 use std::{collections::BTreeMap, time::Duration};
 
-/// Time within which some member of a running cluster checks in. It covers two of the cluster's random draws of who
-/// checks in, plus a margin.
+/// Time within which some member of a running cluster checks in. It covers two of the cluster's
+/// random draws of who checks in, plus a margin.
 const SILENCE: Duration = Duration::from_secs(12);
-/// Time without any request after which the CA may have been cut off itself. Silence counts only from
-/// the next request.
+/// Time without any request after which the CA may have been cut off itself. Silence counts only
+/// from the next request.
 const REQUEST_GAP_MAX: Duration = Duration::from_secs(6);
 /// Minimum interval between surveys, each of which may probe every member.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(2);

@@ -1,14 +1,15 @@
-//! Detects that the database has been restored from a backup, and limits what the CA does until its members have
-//! checked in.
+//! Detects that the database has been restored from a backup, and limits what the CA does until its
+//! members have checked in.
 //!
-//! A restored database lacks the certificates, revocations and roots that the CA has signed since the backup.
-//! Members return those when they check in. The CA goes through two phases, which count only the time that its
-//! service runs:
+//! A restored database lacks the certificates, revocations and roots that the CA has signed since
+//! the backup. Members return those when they check in. The CA goes through two phases, which count
+//! only the time that its service runs:
 //!
-//! * Until [`WAIT`] has passed, the CA is not *settled*. It reports the number of members as unknown. It refuses to
-//!   rotate its key, to create an invite with a name, and to give a workload a new id.
-//! * Until [`RECOVERY`] has passed, the CA is *recovering*. It remembers the operator's [decisions], because a
-//!   member may still return a change that would override them.
+//! * Until [`WAIT`] has passed, the CA is not *settled*. It reports the number of members as
+//!   unknown. It refuses to rotate its key, to create an invite with a name, and to give a workload
+//!   a new id.
+//! * Until [`RECOVERY`] has passed, the CA is *recovering*. It remembers the operator's
+//!   [decisions], because a member may still return a change that would override them.
 
 use super::{
     database::{Ca, META},
@@ -32,18 +33,19 @@ const RECOVERY: Duration = Duration::from_secs(86_400);
 /// Interval at which the time since a restore is saved, once [`WAIT`] has passed.
 const COUNT_INTERVAL: Duration = Duration::from_secs(600);
 
-/// Key in [`META`] for the milliseconds that the service has run since the last restore. It is present until
-/// [`RECOVERY`] has passed.
+/// Key in [`META`] for the milliseconds that the service has run since the last restore. It is
+/// present until [`RECOVERY`] has passed.
 const SINCE_RESTORE: &str = "since_restore";
 /// Key in [`META`] that is present if the key was last rotated during a recovery.
 const LACKS_FORMER: &str = "lacks_former";
-/// Key in [`META`] for the time by which every certificate that a restore may have lost has expired.
+/// Key in [`META`] for the time by which every certificate that a restore may have lost has
+/// expired.
 const LOST_UNTIL: &str = "lost_until";
 /// Key in [`META`] for the number of times that the database has been opened.
 const OPENINGS: &str = "openings";
-/// Name prefix of the *marker*, an empty file whose name ends in the value of [`OPENINGS`]. Copying a backup over
-/// the directory does not remove the marker, so a marker with a higher number than the database's reveals the
-/// restore.
+/// Name prefix of the *marker*, an empty file whose name ends in the value of [`OPENINGS`]. Copying
+/// a backup over the directory does not remove the marker, so a marker with a higher number than
+/// the database's reveals the restore.
 const MARKER: &str = ".openings-";
 
 impl Ca {
@@ -54,8 +56,8 @@ impl Ca {
         let file = self.file_identity()?;
         let openings = self.read_number(OPENINGS)?;
 
-        // A backup in a new file has another file identity. A backup that was written over the old file keeps the
-        // identity, so only the marker reveals it.
+        // A backup in a new file has another file identity. A backup that was written over the old
+        // file keeps the identity, so only the marker reveals it.
         let is_copy = self.meta("file")?.as_deref() != Some(file.as_bytes());
         let dir_openings = markers.iter().map(|marker| marker.openings).max();
         let is_restored = is_copy || dir_openings > openings;
@@ -82,16 +84,16 @@ impl Ca {
             _ = self.host.remove(&marker.path);
         }
 
-        // The marker is created after the commit, or a crash between the two would look like a restore. The
-        // superuser may run this in a service user's directory, so creating the file must not follow a symbolic
-        // link.
+        // The marker is created after the commit, or a crash between the two would look like a
+        // restore. The superuser may run this in a service user's directory, so creating the file
+        // must not follow a symbolic link.
         let path = self.dir.join(format!("{MARKER}{next}"));
         self.host.create(&path).map_err(CaError::io(&path))?;
         Ok(())
     }
 
-    /// Returns `true` if the database is a copy or a restored backup, and its service has not yet run for 30 s
-    /// without interruption since then.
+    /// Returns `true` if the database is a copy or a restored backup, and its service has not yet
+    /// run for 30 s without interruption since then.
     ///
     /// # Errors
     /// Returns a [`CaError`] if the database cannot be read.
@@ -99,8 +101,9 @@ impl Ca {
         Ok(self.read_number(SINCE_RESTORE)?.is_some_and(|ms| Duration::from_millis(ms) < WAIT))
     }
 
-    /// Adds the service's uptime to the time since the last restore. The first [`WAIT`] must pass without an
-    /// interruption, because members that fail to check in wait longer before they try again.
+    /// Adds the service's uptime to the time since the last restore. The first [`WAIT`] must pass
+    /// without an interruption, because members that fail to check in wait longer before they try
+    /// again.
     pub(super) fn count_recovery(&self) -> Result<(), CaError> {
         let uncounted = self.uptime().uncounted();
         if uncounted < WAIT {
@@ -111,7 +114,8 @@ impl Ca {
             self.uptime().on_counted(uncounted);
             return Ok(());
         };
-        // Once the CA has settled, only the end of the recovery depends on the count, so a rare write is enough.
+        // Once the CA has settled, only the end of the recovery depends on the count, so a rare
+        // write is enough.
         if before >= WAIT && uncounted < COUNT_INTERVAL {
             return Ok(());
         }
@@ -141,8 +145,9 @@ impl Ca {
         Ok(self.meta(LACKS_FORMER)?.is_some())
     }
 
-    /// Returns the time by which every certificate that a restore may have lost has expired. Only the root's expiry
-    /// limits that time, because the clock may have been ahead when such a certificate was issued.
+    /// Returns the time by which every certificate that a restore may have lost has expired. Only
+    /// the root's expiry limits that time, because the clock may have been ahead when such a
+    /// certificate was issued.
     pub(super) fn lost_until(&self) -> Result<Wall, CaError> {
         Ok(Wall::from_unix_millis(self.read_number(LOST_UNTIL)?.unwrap_or(0)))
     }
@@ -170,31 +175,34 @@ pub(super) fn is_recovering(write: &WriteTransaction) -> Result<bool, CaError> {
     Ok(since_restore(write)?.is_some())
 }
 
-/// Returns `true` once the service has run for [`WAIT`] since the last restore. That does not prove that any
-/// member has checked in.
+/// Returns `true` once the service has run for [`WAIT`] since the last restore. That does not prove
+/// that any member has checked in.
 pub(super) fn is_settled(write: &WriteTransaction) -> Result<bool, CaError> {
     Ok(since_restore(write)?.is_none_or(|span| span >= WAIT))
 }
 
 /// Fails after a restore, until members have had time to return their names and revocations.
 ///
-/// A rotation must wait for this too. Afterwards, the CA would reject the lost revocation lists, because it does
-/// not merge lists that were signed with a former key. That key may have been stolen.
+/// A rotation must wait for this too. Afterwards, the CA would reject the lost revocation lists,
+/// because it does not merge lists that were signed with a former key. That key may have been
+/// stolen.
 pub(super) fn check_settled(write: &WriteTransaction) -> Result<(), CaError> {
     if is_settled(write)? { Ok(()) } else { Err(CaError(Reason::Restored)) }
 }
 
-/// Records whether the key is being rotated during a recovery. `until` is the end of the rotation's overlap.
+/// Records whether the key is being rotated during a recovery. `until` is the end of the rotation's
+/// overlap.
 pub(super) fn on_rotation(write: &WriteTransaction, until: Wall) -> Result<(), CaError> {
-    // The lost certificates are from the former root, so members stop accepting them when the overlap ends.
+    // The lost certificates are from the former root, so members stop accepting them when the
+    // overlap ends.
     if let Some(lost_until) = number(write, LOST_UNTIL)? {
         write
             .open_table(META)?
             .insert(LOST_UNTIL, &lost_until.min(until.as_unix_millis()).to_be_bytes()[..])?;
     }
 
-    // During a recovery, some members may have only a lost certificate. The CA must recognise them by the former
-    // root's signature, which it otherwise distrusts.
+    // During a recovery, some members may have only a lost certificate. The CA must recognise them
+    // by the former root's signature, which it otherwise distrusts.
     if is_recovering(write)? {
         write.open_table(META)?.insert(LACKS_FORMER, &[][..])?;
     } else {

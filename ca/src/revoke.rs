@@ -41,12 +41,14 @@ impl Ca {
     /// the revoked member immediately, and no more certificates are issued for its key. This
     /// operation is idempotent, and there is no limit on the number of revocations.
     ///
-    /// The member stays on the revocation list until its last certificate and the grace period have ended. The
-    /// database may be older than that certificate, so the CA assumes that the certificate has just been renewed.
-    /// After a restore, the CA assumes that the certificate lasts as long as its root.
+    /// The member stays on the revocation list until its last certificate and the grace period have
+    /// ended. The database may be older than that certificate, so the CA assumes that the
+    /// certificate has just been renewed. After a restore, the CA assumes that the certificate
+    /// lasts as long as its root.
     ///
     /// # Errors
-    /// Returns [`NotFound`](crate::CaErrorKind::NotFound) or a database error. The database is left unchanged.
+    /// Returns [`NotFound`](crate::CaErrorKind::NotFound) or a database error. The database is left
+    /// unchanged.
     pub fn revoke(&self, id: &MemberId, reason: &str, now: Wall) -> Result<Revocations, CaError> {
         self.revoke_member(id, reason, false, now)
     }
@@ -66,15 +68,16 @@ impl Ca {
         self.revoke_member(id, reason, true, now)
     }
 
-    /// Withdraws an invite, and revokes all members that it has admitted. Returns the members that were not revoked
-    /// before.
+    /// Withdraws an invite, and revokes all members that it has admitted. Returns the members that
+    /// were not revoked before.
     ///
-    /// `rule:ID` selects the members of a trust rule instead. The rules alone decide who is admitted, so
-    /// first [remove](super::Server::set_trust) that rule.
+    /// `rule:ID` selects the members of a trust rule instead. The rules alone decide who is
+    /// admitted, so first [remove](super::Server::set_trust) that rule.
     ///
     /// # Errors
-    /// Returns [`NotFound`](crate::CaErrorKind::NotFound) if neither an invite nor a certificate has this ID. After any other
-    /// error, the invite may be withdrawn although its members are not revoked yet, so repeat the call.
+    /// Returns [`NotFound`](crate::CaErrorKind::NotFound) if neither an invite nor a certificate
+    /// has this ID. After any other error, the invite may be withdrawn although its members are not
+    /// revoked yet, so repeat the call.
     pub fn revoke_invite(
         &self,
         invite: &str,
@@ -111,8 +114,8 @@ impl Ca {
         Ok(revoked)
     }
 
-    /// Returns the workloads whose trust rule is unknown, because they were recovered after a restore and have not
-    /// renewed since. [`Ca::revoke_invite`] may have missed them.
+    /// Returns the workloads whose trust rule is unknown, because they were recovered after a
+    /// restore and have not renewed since. [`Ca::revoke_invite`] may have missed them.
     ///
     /// # Errors
     /// Returns a [`CaError`] if the database cannot be read.
@@ -135,7 +138,8 @@ impl Ca {
         Ok(unknown.into_iter().collect())
     }
 
-    /// Revokes known members with one scan and one list. Returns those that were not revoked before.
+    /// Revokes known members with one scan and one list. Returns those that were not revoked
+    /// before.
     pub(super) fn revoke_all(
         &self,
         write: &WriteTransaction,
@@ -168,8 +172,8 @@ impl Ca {
         allow_unknown: bool,
         now: Wall,
     ) -> Result<Revocations, CaError> {
-        // A repeated revocation returns the stored lists. If the clock was ahead when they were signed, they may
-        // lack this member.
+        // A repeated revocation returns the stored lists. If the clock was ahead when they were
+        // signed, they may lack this member.
         if self.was_revoked(id)? {
             self.restore_entries(now)?;
         }
@@ -181,7 +185,8 @@ impl Ca {
             let until = match self.usable_until(&write, id, now)? {
                 Some(until) => until,
                 None if allow_unknown => {
-                    // Nothing is known about the certificate, so assume the latest expiry that it can have.
+                    // Nothing is known about the certificate, so assume the latest expiry that it
+                    // can have.
                     let grant = Grant::default();
                     let not_after = now + self.lifetime(&grant)?.max(MEMBER_VALIDITY);
                     not_after.max(self.lost_until()?) + self.grace(&grant)?
@@ -200,8 +205,8 @@ impl Ca {
         list.cloned().ok_or(CaError::damaged("lists"))
     }
 
-    /// Signs the lists again if the clock has been set back since they were signed. Lists that were signed with the
-    /// clock ahead omit the entries that wrongly seemed to have ended.
+    /// Signs the lists again if the clock has been set back since they were signed. Lists that were
+    /// signed with the clock ahead omit the entries that wrongly seemed to have ended.
     pub(super) fn restore_entries(&self, now: Wall) -> Result<(), CaError> {
         let signed_at = self.meta(SIGNED_AT)?.and_then(|ms| ms.try_into().ok());
         let signed_at = Wall::from_unix_millis(signed_at.map_or(0, u64::from_be_bytes));
@@ -214,12 +219,14 @@ impl Ca {
         Ok(write.commit()?)
     }
 
-    /// Merges a revocation list that a member has returned. After a restore, this recovers the lists that the CA
-    /// has signed since the backup. Returns `false` if the current root did not sign the list.
+    /// Merges a revocation list that a member has returned. After a restore, this recovers the
+    /// lists that the CA has signed since the backup. Returns `false` if the current root did not
+    /// sign the list.
     pub(super) fn merge(&self, bytes: &[u8], from: &str, now: Wall) -> Result<bool, CaError> {
         let root = self.root();
         let Ok(list) = Revocations::parse(bytes, &root.params) else { return Ok(false) };
-        // Many members may return the same list. Only the first needs a signature check and the write lock.
+        // Many members may return the same list. Only the first needs a signature check and the
+        // write lock.
         if !self.revocations()?.needs(&list, now, root.params.max_clock_skew()) {
             return Ok(true);
         }
@@ -229,7 +236,8 @@ impl Ca {
 
         let write = self.begin()?;
         self.merge_entries(&write, &list, from, now)?;
-        // Store the returned list before signing, so that the new lists get higher sequence numbers.
+        // Store the returned list before signing, so that the new lists get higher sequence
+        // numbers.
         write.open_table(LISTS)?.insert((list.sequence(), &list.hash()[..]), bytes)?;
         self.sign_lists(&self.authority(), &write, now)?;
         write.commit()?;
@@ -282,7 +290,8 @@ impl Ca {
             insert(write, &id, &row)?;
         }
 
-        // A recovered change of roles may have a higher revision than the operator's changes since the restore.
+        // A recovered change of roles may have a higher revision than the operator's changes since
+        // the restore.
         for (member, revision) in new_revisions {
             ifrit_core::mark!(CaRolesReturned);
             self.reassert_roles(write, &member, revision, now)?;
@@ -321,8 +330,8 @@ impl Ca {
     /// characters, with or without `m-`).
     ///
     /// # Errors
-    /// Returns [`NotFound`](crate::CaErrorKind::NotFound) if no member matches, or [`Invalid`](crate::CaErrorKind::Invalid) if more than
-    /// one does.
+    /// Returns [`NotFound`](crate::CaErrorKind::NotFound) if no member matches, or
+    /// [`Invalid`](crate::CaErrorKind::Invalid) if more than one does.
     pub fn find(&self, text: &str, now: Wall) -> Result<MemberId, CaError> {
         if let Ok(id) = text.parse() {
             return Ok(id);
@@ -361,8 +370,8 @@ impl Ca {
         found.pop_first().ok_or_else(|| CaError(Reason::NoMember(text.to_owned())))
     }
 
-    /// Returns each name in lower case, with the latest record of every member that has had it. Reads all
-    /// certificates.
+    /// Returns each name in lower case, with the latest record of every member that has had it.
+    /// Reads all certificates.
     pub(super) fn named_records(
         &self,
     ) -> Result<BTreeMap<String, BTreeMap<MemberId, CertificateRecord>>, CaError> {
@@ -376,11 +385,11 @@ impl Ca {
         Ok(named)
     }
 
-    /// Returns those members among the records of one name that still hold it: they have not been revoked, and can
-    /// renew their certificates.
+    /// Returns those members among the records of one name that still hold it: they have not been
+    /// revoked, and can renew their certificates.
     ///
-    /// A name has several holders only if the CA granted it while a restore had lost the first holder, or while a
-    /// clock that was ahead made that holder seem expired.
+    /// A name has several holders only if the CA granted it while a restore had lost the first
+    /// holder, or while a clock that was ahead made that holder seem expired.
     pub(super) fn holders(
         &self,
         rows: &BTreeMap<MemberId, CertificateRecord>,
@@ -410,7 +419,8 @@ impl Ca {
         Ok(until)
     }
 
-    /// Returns the time until which the revocation lists must keep an entry against the holder of a certificate.
+    /// Returns the time until which the revocation lists must keep an entry against the holder of a
+    /// certificate.
     fn end_of(
         &self,
         row: &CertificateRecord,
@@ -444,15 +454,17 @@ impl Ca {
 
         // Using the time keeps sequence numbers increasing across a restore.
         let first_sequence = now.as_unix_millis().max(set.sequence().saturating_add(1));
-        // After a rotation, every entry must be signed with the new key, including those in full lists.
+        // After a rotation, every entry must be signed with the new key, including those in full
+        // lists.
         if root.key != self.root().key {
             set = RevocationSet::default();
         }
         let entries = entries_to_sign(write, &set, skew, now)?;
         write.open_table(META)?.insert(SIGNED_AT, &now.as_unix_millis().to_be_bytes()[..])?;
 
-        // The lists carry the new root to the members. A member that was offline for the whole overlap of a
-        // rotation needs it too, or it would blame the peer that sends the list for an invalid signature.
+        // The lists carry the new root to the members. A member that was offline for the whole
+        // overlap of a rotation needs it too, or it would blame the peer that sends the list for an
+        // invalid signature.
         let is_rotated = root.former().is_some();
         let is_reissued = write.open_table(META)?.get(REISSUED)?.is_some();
         let succession = if is_rotated || is_reissued { root.bundle() } else { Vec::new() };
@@ -504,8 +516,8 @@ fn entries_to_sign(
             MemberId(id.value().try_into().map_err(|_| CaError::damaged(RevocationRecord::NAME))?);
         let until = Wall::from_unix_millis(RevocationRecord::decode(row.value())?.until_ms);
 
-        // Keep the entry until it has ended for every member. A member's clock may be behind by the max clock skew,
-        // and the member accepts a certificate for one more skew after its expiry.
+        // Keep the entry until it has ended for every member. A member's clock may be behind by the
+        // max clock skew, and the member accepts a certificate for one more skew after its expiry.
         if until + skew * 2 >= now && full.iter().all(|list| list.until(&id) < Some(until)) {
             entries.push(RevocationEntry { id, until });
         }
@@ -550,8 +562,8 @@ pub(super) fn insert(
     Ok(())
 }
 
-/// Returns the matching certificates with their serial numbers, oldest first. Scans all of them, which
-/// is acceptable for rare operations.
+/// Returns the matching certificates with their serial numbers, oldest first. Scans all of them,
+/// which is acceptable for rare operations.
 pub(super) fn records(
     write: &WriteTransaction,
     is_match: impl Fn(&CertificateRecord) -> bool,

@@ -15,8 +15,9 @@ use std::collections::BTreeMap;
 impl Ca {
     /// Grants and withdraws roles, and returns the resulting grant.
     ///
-    /// The [revocation lists](Ca::revocations) announce the change. A withdrawal takes effect at each member that
-    /// receives the lists. The lists also make the affected member fetch a certificate with its new roles.
+    /// The [revocation lists](Ca::revocations) announce the change. A withdrawal takes effect at
+    /// each member that receives the lists. The lists also make the affected member fetch a
+    /// certificate with its new roles.
     ///
     /// # Errors
     /// Fails if the member is unknown or revoked, or a role is invalid.
@@ -37,8 +38,9 @@ impl Ca {
             return Ok(grant);
         }
 
-        // During a recovery, a lost revision could still override this change, so remember the change. Keep
-        // existing decisions up to date even after the recovery, or repeating them would undo this change.
+        // During a recovery, a lost revision could still override this change, so remember the
+        // change. Keep existing decisions up to date even after the recovery, or repeating them
+        // would undo this change.
         let earlier = decisions::roles(&write, &id.suffix())?;
         if earlier.is_some() || is_recovering(&write)? {
             let first =
@@ -55,8 +57,9 @@ impl Ca {
         Ok(grant)
     }
 
-    /// Repeats the operator's [decisions] about a member, if a `revision` that the CA has just learned of could
-    /// override them. Returns `true` if it has repeated them, in which case the caller must sign the lists.
+    /// Repeats the operator's [decisions] about a member, if a `revision` that the CA has just
+    /// learned of could override them. Returns `true` if it has repeated them, in which case the
+    /// caller must sign the lists.
     pub(super) fn reassert_roles(
         &self,
         write: &WriteTransaction,
@@ -78,8 +81,8 @@ impl Ca {
 
         let mut result = self.revise(write, &id, (&add, &remove), revision, now);
         if let Err(CaError(Reason::Grant(error))) = &result {
-            // The added roles and the recovered roles do not fit into one grant. An error would block the member's
-            // renewal, so drop the additions and repeat only the withdrawals.
+            // The added roles and the recovered roles do not fit into one grant. An error would
+            // block the member's renewal, so drop the additions and repeat only the withdrawals.
             let detail = format!("{id} cannot gain {add:?} again: {error}");
             tracing::warn!("{detail}; check its roles with `ifrit ca list`");
             log(write, now, "roles", &detail, OPERATOR)?;
@@ -105,8 +108,8 @@ impl Ca {
         Ok(true)
     }
 
-    /// Records a change of roles under a revision that is higher than all known revisions, and higher than `above`.
-    /// Records nothing if the roles are invalid.
+    /// Records a change of roles under a revision that is higher than all known revisions, and
+    /// higher than `above`. Records nothing if the roles are invalid.
     fn revise(
         &self,
         write: &WriteTransaction,
@@ -131,10 +134,11 @@ impl Ca {
         remove_withdrawn(&revoked, id, &mut never_withdrawn)?;
         drop(revoked);
 
-        // A withdrawn role is valid again only if it is marked as regranted (R18). In two cases, every added role
-        // is marked:
+        // A withdrawn role is valid again only if it is marked as regranted (R18). In two cases,
+        // every added role is marked:
         //
-        // * For a workload, the mark tells the operator's roles from those of the trust rule, which may change.
+        // * For a workload, the mark tells the operator's roles from those of the trust rule, which
+        //   may change.
         // * After a restore, the database may have lost the role's withdrawal.
         let marks_all = grant.scope.is_some() || above > 0 || is_recovering(write)?;
         let regranted = add.iter().filter(|role| marks_all || !never_withdrawn.has_role(role));
@@ -147,10 +151,11 @@ impl Ca {
         // Encoding validates the roles.
         remove.iter().fold(Grant::default(), Grant::with_role).encode().map_err(CaError::grant)?;
 
-        // Withdraw a role even if the database does not have it, because it may have been granted after the backup.
+        // Withdraw a role even if the database does not have it, because it may have been granted
+        // after the backup.
         //
-        // The lists can only express withdrawals. A change that only adds roles therefore withdraws the empty role,
-        // which makes the member renew its certificate.
+        // The lists can only express withdrawals. A change that only adds roles therefore withdraws
+        // the empty role, which makes the member renew its certificate.
         let placeholder = remove.is_empty().then_some("");
         let roles = remove.iter().map(String::as_str).chain(placeholder);
         let changes = Vec::from_iter(roles.map(|role| RoleChange::new(id, grant.revision, role)));

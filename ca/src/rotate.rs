@@ -44,15 +44,16 @@ impl Ca {
     /// expires if that is sooner. Members receive the new root with the revocation list and renew
     /// during the overlap. A member that is offline for the entire overlap renews when it returns.
     ///
-    /// Use this when the root is about to expire or has expired, or the key has to be moved. It protects against a
-    /// stolen key only if the attacker does not use the key before members have received the new
-    /// root.
+    /// Use this when the root is about to expire or has expired, or the key has to be moved. It
+    /// protects against a stolen key only if the attacker does not use the key before members have
+    /// received the new root.
     ///
     /// # Errors
     /// Returns [`NotYet`](crate::CaErrorKind::NotYet) during the overlap of an earlier rotation,
-    /// [`NotYet`](crate::CaErrorKind::NotYet), [`Invalid`](crate::CaErrorKind::Invalid) or a database error. The database is left
-    /// unchanged in these cases. [`Storage`](crate::CaErrorKind::Storage) means that the rotation succeeded but the root
-    /// file was not written; reopening the CA writes it.
+    /// [`NotYet`](crate::CaErrorKind::NotYet), [`Invalid`](crate::CaErrorKind::Invalid) or a
+    /// database error. The database is left unchanged in these cases.
+    /// [`Storage`](crate::CaErrorKind::Storage) means that the rotation succeeded but the root file
+    /// was not written; reopening the CA writes it.
     pub fn rotate(&self, overlap: Duration, now: Wall) -> Result<Rotated, CaError> {
         self.rotate_with(overlap, ParamsChange::default(), now)
     }
@@ -70,11 +71,12 @@ impl Ca {
         let write = self.begin()?;
         restore::check_settled(&write)?;
 
-        // A root carries only one former root, so the previous overlap must have ended at every member. The margin
-        // is two max clock skews: a member's clock may be behind by one, and the member allows for another.
+        // A root carries only one former root, so the previous overlap must have ended at every
+        // member. The margin is two max clock skews: a member's clock may be behind by one, and the
+        // member allows for another.
         //
-        // There is no wait if the previous rotation is dated in the future, because the CA's clock was ahead.
-        // Members renew at once after such a rotation.
+        // There is no wait if the previous rotation is dated in the future, because the CA's clock
+        // was ahead. Members renew at once after such a rotation.
         let old = self.authority();
         let former = old.root().former().filter(|_| !self.is_in_future(old.root().not_before, now));
         let margin = old.root().params.max_clock_skew() * 2;
@@ -91,14 +93,14 @@ impl Ca {
 
         let params = old.root().params.with(change).map_err(AuthorityError::from)?;
         let not_before = backdated(now, params.max_clock_skew_s);
-        // The new root never expires before the old root. Otherwise, a clock that is years behind would produce a
-        // root that has already expired for the members.
+        // The new root never expires before the old root. Otherwise, a clock that is years behind
+        // would produce a root that has already expired for the members.
         let not_after = (now + ROOT_VALIDITY).max(old.root().not_after);
         let authority =
             old.successor_with(&params, self.host.generate_key(), not_before, not_after, until)?;
 
-        // Keep the old root's bundle for members that miss several rotations. The first root is left out, because
-        // no member has to be led to it.
+        // Keep the old root's bundle for members that miss several rotations. The first root is
+        // left out, because no member has to be led to it.
         let mut lineage = self.lineage()?;
         if old.root().former().is_some() {
             lineage.push(old.root().bundle());
@@ -137,7 +139,8 @@ impl Ca {
     /// possible at any time. Members apply the change as soon as they receive the list.
     ///
     /// # Errors
-    /// Returns [`Invalid`](crate::CaErrorKind::Invalid) if the patience is invalid, or a database error.
+    /// Returns [`Invalid`](crate::CaErrorKind::Invalid) if the patience is invalid, or a database
+    /// error.
     pub fn change_params(&self, change: ParamsChange, now: Wall) -> Result<Revocations, CaError> {
         let write = self.begin()?;
         self.check_root(now)?;
@@ -146,12 +149,13 @@ impl Ca {
         let authority =
             self.authority().reissue(&params, backdated(now, params.max_clock_skew_s))?;
 
-        // A member may still return a root that was reissued after the backup, with a later date than this root.
-        // Remember the change, so that `recover_root` can repeat it.
+        // A member may still return a root that was reissued after the backup, with a later date
+        // than this root. Remember the change, so that `recover_root` can repeat it.
         if restore::is_recovering(&write)? {
             decisions::save_timing(&write)?;
         }
-        // A reissued root has no overlap that could end, so the lists announce it until the next rotation.
+        // A reissued root has no overlap that could end, so the lists announce it until the next
+        // rotation.
         write.open_table(META)?.insert(REISSUED, &[][..])?;
         log(&write, now, "timing", &describe(&params), OPERATOR)?;
         self.install(write, authority, now)
@@ -161,11 +165,11 @@ impl Ca {
         if self.root().not_after < now { Err(CaError(Reason::RootExpired)) } else { Ok(()) }
     }
 
-    /// Adopts a member's root if it is a later issue of the current root. This CA must have signed that root after
-    /// the backup from which it was restored.
+    /// Adopts a member's root if it is a later issue of the current root. This CA must have signed
+    /// that root after the backup from which it was restored.
     ///
-    /// If the operator has set the timing since the restore, that [decision](decisions) takes precedence. The CA
-    /// then signs the operator's timing again, as an even later issue.
+    /// If the operator has set the timing since the restore, that [decision](decisions) takes
+    /// precedence. The CA then signs the operator's timing again, as an even later issue.
     pub(super) fn recover_root(&self, der: &[u8], from: &str, now: Wall) -> Result<(), CaError> {
         // Every member with an outdated root gets here, so check before taking the write lock.
         if self.root().reissue(der, &RingVerifier).is_none() {

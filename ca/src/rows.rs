@@ -62,10 +62,12 @@ pub(super) struct CertificateRecord {
     pub(super) at_ms: u64,
     /// ID of the invite, `unknown` after a restore, or `None` if the operator issued it.
     pub(super) invite: Option<String>,
-    /// What the member's next certificate grants. After a change of roles, this differs from the grant in `der`.
+    /// What the member's next certificate grants. After a change of roles, this differs from the
+    /// grant in `der`.
     pub(super) grant: Grant,
-    /// Start time of an earlier certificate that was issued while the clock was ahead, unless a certificate with a
-    /// later start has followed. Once that earlier certificate is valid, it supersedes this one (R18).
+    /// Start time of an earlier certificate that was issued while the clock was ahead, unless a
+    /// certificate with a later start has followed. Once that earlier certificate is valid, it
+    /// supersedes this one (R18).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) postdated_ms: Option<u64>,
     der: String,
@@ -130,8 +132,8 @@ impl CheckInRecord {
         self.again_ms == 0
     }
 
-    /// Returns the time within which the next check-in is due. A member that has left gets the same interval as a
-    /// new member, in case it returns.
+    /// Returns the time within which the next check-in is due. A member that has left gets the same
+    /// interval as a new member, in case it returns.
     pub(super) fn interval(&self) -> Duration {
         if self.has_left() {
             FIRST_CHECK_IN_DELAY_MAX

@@ -298,7 +298,8 @@ impl Server {
         self.shared.guarded(|| self.ca().is_healthy()).unwrap_or(false)
     }
 
-    /// Replaces the [rules and keys](ServerBuilder::trust), for example when an issuer rotates its keys.
+    /// Replaces the [rules and keys](ServerBuilder::trust), for example when an issuer rotates its
+    /// keys.
     pub fn set_trust(&self, trust: Trust) {
         self.shared.service.set_trust(trust);
     }
@@ -360,8 +361,8 @@ impl Server {
     /// within a minute. To distribute it immediately, pass it to `set_revocations` on any member.
     ///
     /// # Errors
-    /// Returns [`NotFound`](crate::CaErrorKind::NotFound) if the member is unknown, or another [`CaError`] if the
-    /// revocation fails.
+    /// Returns [`NotFound`](crate::CaErrorKind::NotFound) if the member is unknown, or another
+    /// [`CaError`] if the revocation fails.
     ///
     /// # Cancel safety
     /// If cancelled, the member may still be revoked. It is safe to repeat.
@@ -411,8 +412,8 @@ impl Shared {
         Now { mono: Mono::default() + self.origin.elapsed(), wall: wall() }
     }
 
-    /// Runs an operation on the database, which panics on some kinds of damage. The file is then verified before it
-    /// is used again, and the CA is unhealthy meanwhile.
+    /// Runs an operation on the database, which panics on some kinds of damage. The file is then
+    /// verified before it is used again, and the CA is unhealthy meanwhile.
     fn guarded<T>(&self, operation: impl FnOnce() -> T) -> Option<T> {
         catch_unwind(AssertUnwindSafe(operation))
             .inspect_err(|_| self.service.ca().abandon_storage())

@@ -1,7 +1,9 @@
-//! The database file: its lock, its verification, and the faults after which it must be opened again.
+//! The database file: its lock, its verification, and the faults after which it must be opened
+//! again.
 //!
-//! redb refuses all work once a read or write has failed, because its memory may no longer match the file.
-//! An embedded CA has no supervisor that could restart it, so the next transaction reopens the file instead.
+//! redb refuses all work once a read or write has failed, because its memory may no longer match
+//! the file. An embedded CA has no supervisor that could restart it, so the next transaction
+//! reopens the file instead.
 
 use super::error::{CaError, Reason};
 use ifrit_driver::host::{File, Host};
@@ -25,8 +27,8 @@ thread_local! {
     static IS_VERIFYING: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Returns `true` if a panic on this thread is about to be reported as [`Unusable`](crate::CaErrorKind::Unusable). A panic hook can
-/// then stay silent.
+/// Returns `true` if a panic on this thread is about to be reported as
+/// [`Unusable`](crate::CaErrorKind::Unusable). A panic hook can then stay silent.
 pub fn is_verifying() -> bool {
     IS_VERIFYING.get()
 }
@@ -65,8 +67,9 @@ impl Storage {
         read_all(&*self.state.file()?)
     }
 
-    /// Returns `false` once I/O has failed, or somebody else has removed, replaced or overwritten the file at
-    /// `path`. What is committed after that would be lost, or would damage the other file.
+    /// Returns `false` once I/O has failed, or somebody else has removed, replaced or overwritten
+    /// the file at `path`. What is committed after that would be lost, or would damage the other
+    /// file.
     pub(super) fn is_usable(&self, host: &dyn Host, path: &Path) -> bool {
         let is_in_place = || {
             let is_same_file = host.metadata(path)?.identity == self.identity()?;
@@ -107,10 +110,11 @@ pub(super) fn read_all(file: &dyn File) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Checks every page of a database against its checksum, and returns a copy in memory. `path` is for the error.
+/// Checks every page of a database against its checksum, and returns a copy in memory. `path` is
+/// for the error.
 ///
-/// The check runs on a copy, because redb writes to whatever it opens, and would repair a damaged file by
-/// discarding commits. It also panics on some kinds of damage.
+/// The check runs on a copy, because redb writes to whatever it opens, and would repair a damaged
+/// file by discarding commits. It also panics on some kinds of damage.
 pub(super) fn verify(bytes: &[u8], path: &Path) -> Result<Database, CaError> {
     let corrupt = |reason: &str| {
         CaError(Reason::Corrupt { path: PathBuf::from(path), reason: reason.into() })
@@ -146,7 +150,8 @@ pub(super) fn verify(bytes: &[u8], path: &Path) -> Result<Database, CaError> {
 struct FileState {
     /// `None` once the database is closed or abandoned.
     file: Mutex<Option<Arc<dyn File>>>,
-    /// The first bytes of the file, as this process has written them. Locked while they are written.
+    /// The first bytes of the file, as this process has written them. Locked while they are
+    /// written.
     header: Mutex<Vec<u8>>,
     has_failed: AtomicBool,
 }

@@ -26,8 +26,8 @@ macro_rules! clusters_for {
         pub use $crate::testing::{ClusterError, LocalCluster};
 
         /// Starts a CA and `count` members, and waits until all members see each other. The members
-        /// run entirely on the calling runtime, so they follow its clock even if that is paused. The cluster
-        /// has the preset `local`, whose timers are about twice as fast as the default.
+        /// run entirely on the calling runtime, so they follow its clock even if that is paused.
+        /// The cluster has the preset `local`, whose timers are about twice as fast as the default.
         ///
         /// # Errors
         /// Returns [`ClusterError`] if the cluster fails to start.

@@ -39,8 +39,8 @@ impl Acceptor {
         let authority = ca.authority();
         let root = authority.root();
 
-        // If the clock was ahead when the root was issued, the root starts in the future. The server's certificate
-        // must be valid now regardless.
+        // If the clock was ahead when the root was issued, the root starts in the future. The
+        // server's certificate must be valid now regardless.
         let not_before = root.not_before.min(backdated(now, root.params.max_clock_skew_s));
 
         let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -60,8 +60,8 @@ impl Acceptor {
 }
 
 /// Builds the server's TLS configuration from a fresh key, a certificate for
-/// [`SERVICE_NAME`](ifrit_node::internals::SERVICE_NAME), and the root certificate, which enrolling members
-/// check against the fingerprint in their invite.
+/// [`SERVICE_NAME`](ifrit_node::internals::SERVICE_NAME), and the root certificate, which enrolling
+/// members check against the fingerprint in their invite.
 ///
 /// TLS 1.3 only, without resumption. The certificate is valid from `not_before`.
 ///

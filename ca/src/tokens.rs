@@ -1,4 +1,5 @@
-//! Verifies a platform's tokens (OpenID Connect ID tokens, RFC 7519), and maps their claims to grants.
+//! Verifies a platform's tokens (OpenID Connect ID tokens, RFC 7519), and maps their claims to
+//! grants.
 
 #[cfg(feature = "tokens")]
 mod signature;
@@ -15,12 +16,14 @@ use std::{collections::BTreeMap, time::Duration};
 
 /// Tolerated difference between the clocks of the issuer and the CA.
 const LEEWAY: Duration = Duration::from_secs(60);
-/// Age at which a token is no longer fresh, whatever its expiry. Kubernetes replaces it within a day.
+/// Age at which a token is no longer fresh, whatever its expiry. Kubernetes replaces it within a
+/// day.
 const AGE_MAX: Duration = Duration::from_secs(25 * 3600);
 
 /// Admits the workloads whose tokens have certain claims.
 ///
-/// Claims are named by JSON pointers (RFC 6901). In `roles` and `name`, `{POINTER}` stands for that claim.
+/// Claims are named by JSON pointers (RFC 6901). In `roles` and `name`, `{POINTER}` stands for that
+/// claim.
 ///
 /// ```
 /// let rule: ifrit_ca::TrustRule = serde_json::from_str(r#"{
@@ -57,8 +60,8 @@ pub struct TrustRule {
     pub namespace: Option<String>,
 }
 
-/// The rules by which a [`HttpApi`](super::HttpApi) admits workloads, and their issuers' keys. The first
-/// matching rule applies.
+/// The rules by which a [`HttpApi`](super::HttpApi) admits workloads, and their issuers' keys. The
+/// first matching rule applies.
 ///
 /// Setting the keys requires the feature `tokens`. Without it, every token is refused.
 #[derive(Clone, Debug, Default)]

@@ -1,10 +1,11 @@
-//! The CA's monotonic time. Every wait is measured in it, so a wrong wall clock can neither prolong nor skip one.
+//! The CA's monotonic time. Every wait is measured in it, so a wrong wall clock can neither prolong
+//! nor skip one.
 
 use ifrit_core::{MemberId, Mono};
 use std::{collections::BTreeMap, time::Duration};
 
-/// The time and the check-ins since the service opened its database. Time during which the service is stopped does
-/// not count.
+/// The time and the check-ins since the service opened its database. Time during which the service
+/// is stopped does not count.
 #[derive(Debug, Default)]
 pub(super) struct Uptime {
     /// The first and the latest tick.
@@ -22,7 +23,8 @@ impl Uptime {
         *latest = now.max(*latest);
     }
 
-    /// Returns the time for which the service has run, or `None` if this process only runs a command.
+    /// Returns the time for which the service has run, or `None` if this process only runs a
+    /// command.
     pub(super) fn elapsed(&self) -> Option<Duration> {
         self.ticks.map(|(first, latest)| latest.since(first))
     }
@@ -33,7 +35,8 @@ impl Uptime {
         }
     }
 
-    /// Returns the time since a member's last recorded check-in, if there was one since the database was opened.
+    /// Returns the time since a member's last recorded check-in, if there was one since the
+    /// database was opened.
     pub(super) fn since_check_in(&self, id: &MemberId) -> Option<Duration> {
         Some(self.elapsed()? - *self.check_ins.get(id)?)
     }

@@ -72,9 +72,10 @@ impl Ca {
         let action = if last.is_some() { "renew" } else { "enrol" };
         let certificate = self.issue_in(&write, member, (action, from), now)?;
 
-        // The workload may have presented a certificate that a restore has lost. Its revision of roles could
-        // override the operator's changes since the restore, which must then be repeated. A certificate from the
-        // former root does not count, because a stolen key could sign any revision.
+        // The workload may have presented a certificate that a restore has lost. Its revision of
+        // roles could override the operator's changes since the restore, which must then be
+        // repeated. A certificate from the former root does not count, because a stolen key could
+        // sign any revision.
         let presented = holder.previous.as_ref().filter(|previous| !previous.is_issued_by_former());
         let recorded = history.recorded.as_ref().map(|issued| issued.grant.revision);
         if let Some(revision) =
@@ -114,10 +115,11 @@ impl Ca {
     ///
     /// There are two cases:
     ///
-    /// * For a new workload, `issued` is the time of its token. The workload supersedes the holders in its own
-    ///   scope whose tokens are older.
-    /// * For a member that a restored CA has recovered, `issued` is `None`. The member supersedes the holders in
-    ///   all other scopes, which can have taken the name only because of the restore.
+    /// * For a new workload, `issued` is the time of its token. The workload supersedes the holders
+    ///   in its own scope whose tokens are older.
+    /// * For a member that a restored CA has recovered, `issued` is `None`. The member supersedes
+    ///   the holders in all other scopes, which can have taken the name only because of the
+    ///   restore.
     pub(super) fn supersede(
         &self,
         write: &WriteTransaction,

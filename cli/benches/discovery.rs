@@ -130,7 +130,8 @@ impl DiscoveryBench {
         }
     }
 
-    /// Returns the milliseconds from `fault` until an open blocking query returns `count` instances.
+    /// Returns the milliseconds from `fault` until an open blocking query returns `count`
+    /// instances.
     fn time(&self, count: usize, fault: impl FnOnce()) -> f64 {
         self.wait_for_count(count + 1);
         let index =

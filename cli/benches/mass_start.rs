@@ -1,6 +1,6 @@
-//! Starts all agents of a `lan` cluster at once, with one seed: `cargo bench --bench
-//! mass_start -- [MEMBERS] [serf]`. Fails if the views stay incomplete or a member is reported down.
-//! With `serf`, it starts Serf's agents instead, with encryption.
+//! Starts all agents of a `lan` cluster at once, with one seed:
+//! `cargo bench --bench mass_start -- [MEMBERS] [serf]`. Fails if the views stay incomplete or a
+//! member is reported down. With `serf`, it starts Serf's agents instead, with encryption.
 
 #[path = "../tests/common/mod.rs"]
 mod common;
@@ -21,8 +21,8 @@ struct Agent<'a> {
     live: Box<dyn Fn() -> usize + 'a>,
 }
 
-/// Starts a program in its own session. Linux then shares the CPU between agents, as it does between
-/// services, instead of between all their threads and the commands that query them.
+/// Starts a program in its own session. Linux then shares the CPU between agents, as it does
+/// between services, instead of between all their threads and the commands that query them.
 fn in_session(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new("setsid");
     command.arg(program);

@@ -1,5 +1,5 @@
-//! Measurements for `docs/internals/benchmarks.md`, using real processes on this machine: `cargo bench
-//! --bench measure`.
+//! Measurements for `docs/internals/benchmarks.md`, using real processes on this machine:
+//! `cargo bench --bench measure`.
 
 #[path = "../tests/common/mod.rs"]
 mod common;

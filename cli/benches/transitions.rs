@@ -1,5 +1,5 @@
-//! Failed requests behind Traefik and HAProxy during routine operations, beside Consul: `bash .ci/run
-//! proxies`. Fails if Ifrit loses a request.
+//! Failed requests behind Traefik and HAProxy during routine operations, beside Consul:
+//! `bash .ci/run proxies`. Fails if Ifrit loses a request.
 //!
 //! The proxies run the shipped files. Upgrades, reloads and the deploy affect the service's only
 //! instance. Consul restarts without leaving, and has a separate server.
@@ -18,7 +18,8 @@ use proxy::{Count, Meter, Proxy};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, fs, time::Duration};
 
-/// Time for which an old process keeps serving, and for which requests are counted after an operation.
+/// Time for which an old process keeps serving, and for which requests are counted after an
+/// operation.
 const SETTLE: Duration = Duration::from_secs(3);
 const TOKEN: &str = "0123456789abcdef";
 

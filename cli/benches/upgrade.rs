@@ -1,11 +1,13 @@
-//! A rolling upgrade from the previous release, with traffic through Traefik and HAProxy: `bash .ci/run upgrade`.
+//! A rolling upgrade from the previous release, with traffic through Traefik and HAProxy:
+//! `bash .ci/run upgrade`.
 //!
-//! It follows docs/agent/deployment.md, once with the CA first and once with the CA last. Halfway, one member of each
-//! version crashes, and one of each version enrols. At the end, one agent is rolled back and upgraded again. The test fails
-//! if a request fails, an identity changes, or a running member is reported down.
+//! It follows docs/agent/deployment.md, once with the CA first and once with the CA last. Halfway,
+//! one member of each version crashes, and one of each version enrols. At the end, one agent is
+//! rolled back and upgraded again. The test fails if a request fails, an identity changes, or a
+//! running member is reported down.
 //!
-//! `PREVIOUS_BINARY` is the path of the previous release's `ifrit`. Without it, both versions are the current one,
-//! and this is a rolling restart.
+//! `PREVIOUS_BINARY` is the path of the previous release's `ifrit`. Without it, both versions are
+//! the current one, and this is a rolling restart.
 #![expect(clippy::unwrap_used, reason = "a benchmark should panic on failure")]
 
 #[path = "../tests/common/mod.rs"]
@@ -226,7 +228,8 @@ impl UpgradeBench {
         self.replace(host, version);
     }
 
-    /// Kills an agent without a supervisor, checks that each other agent reports it once, and starts it again.
+    /// Kills an agent without a supervisor, checks that each other agent reports it once, and
+    /// starts it again.
     fn crash_and_restart(&mut self, host: usize, version: Version) {
         self.wait_until_all_are_live();
         let id = self.agents[host].id.clone();
@@ -245,7 +248,8 @@ impl UpgradeBench {
         self.replace(host, version);
     }
 
-    /// Enrols a further member with the CA of the moment, waits until all agents see it live, and lets it leave.
+    /// Enrols a further member with the CA of the moment, waits until all agents see it live, and
+    /// lets it leave.
     fn enrol_and_leave(&self, version: Version) {
         let args = ["--join", &self.run_ca_command(&["invite"])];
         let name = format!("newcomer-{version:?}");

@@ -1,4 +1,5 @@
-//! Checks the agent's files and interfaces against those of every release (docs/reference/compatibility.md).
+//! Checks the agent's files and interfaces against those of every release
+//! (docs/reference/compatibility.md).
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::common::{Agent, Ca, World, document, json_lines, wait_with_context};
@@ -138,7 +139,8 @@ fn json_output_keeps_its_fields() {
     releases().into_iter().for_each(assert_json_fields);
 }
 
-/// Each line of the fixture has a command, and the fields and types of its rows. The commands run in order.
+/// Each line of the fixture has a command, and the fields and types of its rows. The commands run
+/// in order.
 fn assert_json_fields(release: PathBuf) {
     let world = World::new();
     let ca = Ca::init(&world, "ca").serve(&world);

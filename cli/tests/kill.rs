@@ -1,8 +1,8 @@
 //! Sends SIGKILL at random times. The agent must always restart with the same identity and never
 //! reuse an epoch.
 //!
-//! `KILLS=500 SEED=7 cargo test --test command kill:: -- --nocapture` overrides the number and timing of
-//! the kills and prints statistics.
+//! `KILLS=500 SEED=7 cargo test --test command kill:: -- --nocapture` overrides the number and
+//! timing of the kills and prints statistics.
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::common::{self, Agent, Ca, Process, World, json_lines, pause, wait_with_context};
@@ -26,8 +26,8 @@ fn kill_delay(rng: &mut Rng) -> Duration {
     Duration::from_millis(from + rng.below(to - from))
 }
 
-/// Returns the epoch ceiling and the warnings that the agent would load at its next start. Reads a copy, to leave
-/// `dir` untouched.
+/// Returns the epoch ceiling and the warnings that the agent would load at its next start. Reads a
+/// copy, to leave `dir` untouched.
 fn load_persisted_state(world: &World, dir: &Path) -> (u64, Vec<Warning>) {
     let copy = world.path("copy");
     let _ = fs::remove_dir_all(&copy);

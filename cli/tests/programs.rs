@@ -1,4 +1,5 @@
-//! Runs real programs against agents, with the files that docs/agent/services.md shows. Only ports are changed.
+//! Runs real programs against agents, with the files that docs/agent/services.md shows. Only ports
+//! are changed.
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::{

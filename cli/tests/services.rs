@@ -72,8 +72,8 @@ pub(crate) struct Attacker {
 }
 
 impl Attacker {
-    /// Joins under the name of a correct member, and attempts every hijack at once. Returns when the
-    /// front agent has received the records.
+    /// Joins under the name of a correct member, and attempts every hijack at once. Returns when
+    /// the front agent has received the records.
     pub(crate) fn hijack(site: &Site) -> Self {
         let (runtime, backend) = (Runtime::new().unwrap(), App::start());
         let builder = ifrit::builder()

@@ -1,4 +1,5 @@
-//! Instances during restarts, shutdowns, reloads and deploys. `benches/transitions.rs` adds proxies.
+//! Instances during restarts, shutdowns, reloads and deploys. `benches/transitions.rs` adds
+//! proxies.
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::{
@@ -306,7 +307,8 @@ fn sigterm_during_a_restart_withdraws_instances_and_leaves() {
     let (_app, mut agent) = site.backends.remove(0);
     agent.process.signal("-USR2");
     agent.process.wait();
-    // The agent opens its listeners after it has installed its signal handlers, and before it starts the member.
+    // The agent opens its listeners after it has installed its signal handlers, and before it
+    // starts the member.
     let port = free_port();
     let args = ["--listen", &agent.addr, "--drain-time=0s", "--metrics", &port.to_string()];
     let mut next = site.world.agent("web-0", &args);
@@ -350,7 +352,8 @@ fn report_by_name_reaches_the_new_port_after_a_reload() {
     }
 }
 
-/// Returns an agent that offers a service, and holds a broadcast for an application that will listen on `port`.
+/// Returns an agent that offers a service, and holds a broadcast for an application that will
+/// listen on `port`.
 fn agent_with_queued_broadcast(site: &Site, port: u16) -> Agent {
     let args = ["--app", &format!("http://127.0.0.1:{port}"), "--drain-time=0s"];
     let agent = site.ca.admit_with(&site.world, "node", &["--role", "web"], &args);

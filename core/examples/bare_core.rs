@@ -11,9 +11,10 @@
 //! 2. Drain its actions, and perform each one ([`Network::perform`]).
 //! 3. Sleep until its deadline, unless another input arrives first ([`Network::run_for`]).
 //!
-//! In your own project, the test identities need `cargo add --path CHECKOUT/core --features testing`.
-//! The crate's documentation lists everything that a transport must do. For TCP, its `adapter` does most
-//! of that, as in the example `tcp_transport` of `ifrit-driver`.
+//! In your own project, the test identities need
+//! `cargo add --path CHECKOUT/core --features testing`. The crate's documentation lists everything
+//! that a transport must do. For TCP, its `adapter` does most of that, as in the example
+//! `tcp_transport` of `ifrit-driver`.
 
 use ifrit_core::{
     Action, Command, Config, Input, MemberId, Mono, Notification, Now, OwnedInput, PersistedState,
@@ -103,7 +104,8 @@ impl Network {
         let identity = ca.identity(n);
         let certificate = identity.certificate.clone();
 
-        // The core knows only how many seeds there are. Their addresses are the transport's business.
+        // The core knows only how many seeds there are. Their addresses are the transport's
+        // business.
         let seeds = Seeds::named(if self.seed.is_some() { 1 } else { 0 });
         let mut config = Config::new(ca.root());
         config.addrs = vec![addr];
@@ -192,7 +194,8 @@ impl Network {
             }
 
             // Datagrams and frames travel over a link, whose peer the transport has authenticated.
-            // Datagrams may be lost. Frames must arrive, in order within their lane (priority class).
+            // Datagrams may be lost. Frames must arrive, in order within their lane (priority
+            // class).
             Action::Datagram { to, bytes, .. } => {
                 self.post(to, Input::Datagram { from: me, bytes: &bytes });
             }
@@ -229,8 +232,8 @@ impl Network {
 
     /// Opens a link, unless there is one already. Returns `false` if the peer does not respond.
     ///
-    /// Each side must get `LinkUp` before anything that arrives on the link, and before `SeedUp`. If
-    /// both dial at once, they must end up with the same single link.
+    /// Each side must get `LinkUp` before anything that arrives on the link, and before `SeedUp`.
+    /// If both dial at once, they must end up with the same single link.
     fn connect(&mut self, me: MemberId, peer: MemberId) -> bool {
         if self.host(peer).has_crashed {
             return false;

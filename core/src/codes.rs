@@ -79,7 +79,8 @@ pub(crate) const FRAME_MESSAGE_REFUSED: u8 = 24;
 
 /// Carries a small change to the sender's own values, without a request.
 pub const FRAME_VALUES_PUSH: u8 = 25;
-/// Reports that the sender's messages have all been answered, and that it sends no more on this link.
+/// Reports that the sender's messages have all been answered, and that it sends no more on this
+/// link.
 pub(crate) const FRAME_MESSAGE_CLOSE: u8 = 26;
 /// Names members that have failed the sender's liveness check.
 pub const FRAME_ALARM: u8 = 27;

@@ -119,9 +119,9 @@ pub(crate) const WITNESSES_SILENT: usize = 2;
 /// The round of a monitor's probe train in which the monitor pings the witnesses (R1). At 20 %
 /// packet loss in each direction, one train in a thousand reaches this round.
 pub(crate) const WITNESS_ROUND: usize = TRAIN_ROUNDS / 2;
-/// Suspicion threshold that indicates a common cause (R1): one in this many non-skippable members is
-/// suspected, and more than [`WITNESSES_SILENT`] in total. A crash of 1 % of the members stays well
-/// below it.
+/// Suspicion threshold that indicates a common cause (R1): one in this many non-skippable members
+/// is suspected, and more than [`WITNESSES_SILENT`] in total. A crash of 1 % of the members stays
+/// well below it.
 pub(crate) const SUSPECTS_SHARE: usize = 32;
 /// Number of round-trip samples needed to report a member as too distant for the preset (R1). A
 /// single slow sample may be a stall.
@@ -296,7 +296,8 @@ pub const EPOCH_BLOCK: u64 = 60_000;
 pub const SEEDS_MAX: usize = 64;
 /// Number of inbound links from members that are not ring neighbours, beyond which only newcomers
 /// get one. Every member of a cluster of twice the default size can thus call the same member. The
-/// number also exceeds a fifth of the largest supported cluster, so attackers cannot hold all links.
+/// number also exceeds a fifth of the largest supported cluster, so attackers cannot hold all
+/// links.
 pub(crate) const INBOUND_LINKS_MAX: usize = 2048;
 /// Newcomers may exceed [`INBOUND_LINKS_MAX`] by one link in this many, while other links drain.
 pub(crate) const NEWCOMER_LINKS_SHARE: usize = 8;
@@ -317,14 +318,14 @@ pub const WORK_PER_SECOND: u64 = 12 * 1024 * 1024;
 /// Maximum work that one peer may cause in a burst: 40 ms (R23). This is enough for correct peers
 /// even when 100 members join concurrently and 40 of them crash together.
 pub const WORK_BURST: u64 = 2 * 1024 * 1024;
-/// Number of in-flight record requests per peer at which further requests are queued. Their responses
-/// fill about two pages of records.
+/// Number of in-flight record requests per peer at which further requests are queued. Their
+/// responses fill about two pages of records.
 pub(crate) const ASKED_MAX: u32 = 64;
 /// Maximum number of records per link that a sync has found but not yet requested. The next sync
 /// finds the rest.
 pub(crate) const WANTS_WAITING: usize = 8192;
-/// Maximum number of in-flight record requests per peer, including those that it has taken over from
-/// stalled peers. There is no limit across peers, because attackers could exhaust it.
+/// Maximum number of in-flight record requests per peer, including those that it has taken over
+/// from stalled peers. There is no limit across peers, because attackers could exhaust it.
 pub(crate) const PULLS_MAX: usize = 4 * ASKED_MAX as usize;
 /// Maximum number of notes deferred by their owner's rate limit (R24). This lets each of 46 ring
 /// neighbours queue notes from 267 rate-limited owners, which would generate more than 500 kB/s.
@@ -334,7 +335,8 @@ pub(crate) const WAITING_NOTES_MAX: usize = 16_384;
 pub(crate) const WAITING_NOTES_SHARED: usize = 4096;
 /// Delay before each of the first two view snapshots. The delay doubles after that.
 pub(crate) const SNAPSHOT_FIRST: Duration = Duration::from_secs(2);
-/// Interval between the later snapshots of a changing view, unless [`SNAPSHOT_LIMIT`] requires more.
+/// Interval between the later snapshots of a changing view, unless [`SNAPSHOT_LIMIT`] requires
+/// more.
 pub(crate) const SNAPSHOT_EVERY: Duration = Duration::from_secs(60);
 /// Rate limit for the bytes that periodic snapshots write, counting 1 KiB per member. This amounts
 /// to 86 MB a day. The saved view only supplies contacts and saves traffic, so it may be hours old.
@@ -346,8 +348,8 @@ pub(crate) const CERTIFICATE_PUSH_WINDOW: Duration = Duration::from_secs(30);
 /// thus covers a whole cluster of this size. The limit keeps the traffic of a member that has lost
 /// all others to 8 kB/s per address.
 pub(crate) const HEAL_BATCH_MAX: usize = 128;
-/// Number of members that keep dialling a seed that is unknown or skippable, on average and per retry
-/// interval (R9). It is unlikely that none of them does so within the recovery bound.
+/// Number of members that keep dialling a seed that is unknown or skippable, on average and per
+/// retry interval (R9). It is unlikely that none of them does so within the recovery bound.
 pub(crate) const SEED_DIALERS: usize = 8;
 /// Maximum total size in bytes of one member's values, including keys (R26). Every member stores
 /// all values. For larger data, publish only a version number, and serve the data through requests.
@@ -357,9 +359,9 @@ pub const VALUE_KEY_MAX: usize = 128;
 /// Maximum total size in bytes of the removed keys that a set retains (R28). Above this limit, they
 /// are dropped and the next change is sent as a full set.
 pub(crate) const VALUES_REMOVED_MAX: usize = 1024;
-/// Default for the traffic in bytes per second that all Byzantine members combined can impose on a member
-/// by changing their values (R29). Each member has an equal share but uses only half of it, because
-/// views of different sizes yield different shares.
+/// Default for the traffic in bytes per second that all Byzantine members combined can impose on a
+/// member by changing their values (R29). Each member has an equal share but uses only half of it,
+/// because views of different sizes yield different shares.
 pub const VALUES_RATE: u32 = 2_000;
 /// Maximum value budget of a cluster, in bytes per second (R29). Verifying that many small changes
 /// takes a tenth of a core, which leaves room within the budget for all work (R23).
@@ -370,8 +372,8 @@ pub const VALUES_BURST: u64 = 32 * 1024;
 /// Fixed overhead in bytes charged per change, for announcements, requests, the signature and
 /// packet headers (R29).
 pub const VALUES_CHANGE: usize = 768;
-/// Maximum number of withdrawable keys per member (R29). Withdrawing all of them one by one fits in the
-/// half of [`VALUES_BURST`] that other changes leave unused.
+/// Maximum number of withdrawable keys per member (R29). Withdrawing all of them one by one fits in
+/// the half of [`VALUES_BURST`] that other changes leave unused.
 pub const VALUES_WITHDRAWABLE_MAX: usize = 16;
 /// Maximum size in bytes of a change that its owner pushes to all ring neighbours (R30). It then
 /// fits in one packet, and costs less than the announcements and the request that it replaces.
@@ -423,8 +425,8 @@ pub(crate) const PAUSE_SLOWDOWN_MAX: u32 = 4;
 pub(crate) const SLOWDOWN_HOPS: u32 = 10;
 /// Half-life of the slowdown. The slowdown is back to 1 six seconds after the last wait.
 pub(crate) const SLOWDOWN_HALF_LIFE: Duration = Duration::from_secs(1);
-/// The slowdown while the network is congested (R25). Attackers can fake congestion, so this bounds the delay that they
-/// can cause by responding late.
+/// The slowdown while the network is congested (R25). Attackers can fake congestion, so this bounds
+/// the delay that they can cause by responding late.
 pub const CONGESTION_SLOWDOWN: u32 = 4;
 /// Time for which the slowdown must stay high before a warning. The slowdown from a single stall
 /// decays in less time.

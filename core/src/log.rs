@@ -1,4 +1,5 @@
-//! Logs why the core decides as it does. Never pass a key, a nonce, a will or the application's data.
+//! Logs why the core decides as it does. Never pass a key, a nonce, a will or the application's
+//! data.
 
 /// Logs a message at the debug level, if the feature `tracing` is enabled.
 macro_rules! debug {

@@ -1,4 +1,5 @@
-//! Coverage marks, with which `tests/bugs` checks that generated scenarios reach each branch of the rules.
+//! Coverage marks, with which `tests/bugs` checks that generated scenarios reach each branch of the
+//! rules.
 //!
 //! They are compiled only with `--cfg ifrit_marks`.
 

@@ -2,8 +2,8 @@
 //!
 //! An operator describes a new cluster with a [`ClusterSpec`]. The CA turns the spec into
 //! [`ClusterParams`], and stores them in the root certificate. Each member derives its timers, the
-//! [`Params`], from those parameters. The glossary in the repository's `docs/reference/glossary.md` defines
-//! the terms, and numbers such as R11 refer to the rules in `docs/internals/protocol`.
+//! [`Params`], from those parameters. The glossary in the repository's `docs/reference/glossary.md`
+//! defines the terms, and numbers such as R11 refer to the rules in `docs/internals/protocol`.
 
 use crate::{
     ClusterId,
@@ -23,7 +23,8 @@ use serde::{Deserialize, Serialize};
 pub enum Preset {
     /// A single data centre, with round trips of a few milliseconds.
     Lan,
-    /// Multiple continents, with round trips of a few hundred milliseconds, or sites behind narrow links.
+    /// Multiple continents, with round trips of a few hundred milliseconds, or sites behind narrow
+    /// links.
     Wan,
     /// A single machine.
     Local,
@@ -232,8 +233,8 @@ impl ClusterParams {
     }
 
     /// Returns `true` if a running cluster can switch from `former` to these parameters (R18). Only
-    /// the fields of [`ParamsChange`] may change: a note determines the rings on which its owner can
-    /// be accused and when its lease expires, and members with different ring counts or leases
+    /// the fields of [`ParamsChange`] may change: a note determines the rings on which its owner
+    /// can be accused and when its lease expires, and members with different ring counts or leases
     /// would disagree on both.
     pub fn can_replace(&self, former: &Self) -> bool {
         let Self { patience_ms, preset, .. } = *self;
@@ -278,8 +279,9 @@ impl ClusterParams {
         Duration::from_secs(self.max_clock_skew_s.into())
     }
 
-    /// Returns the shortest certificate lifetime (R20): four times the max clock skew, and at least two
-    /// seconds. A renewal then reaches all members well before the old certificate expires on any clock.
+    /// Returns the shortest certificate lifetime (R20): four times the max clock skew, and at least
+    /// two seconds. A renewal then reaches all members well before the old certificate expires on
+    /// any clock.
     pub fn certificate_lifetime_min(&self) -> Duration {
         (self.max_clock_skew() * 4).max(Duration::from_secs(2))
     }
@@ -324,8 +326,8 @@ impl ClusterParams {
         risk(self.rings, self.tolerance(), members, byzantine.into(), 0)
     }
 
-    /// Returns how many of the expected members may be Byzantine without delaying a detection (R36): the
-    /// fraction for which the rings were sized, capped at what the rings tolerate.
+    /// Returns how many of the expected members may be Byzantine without delaying a detection
+    /// (R36): the fraction for which the rings were sized, capped at what the rings tolerate.
     pub fn byzantine_max(&self) -> u32 {
         let sized_for = byzantine_count(self.members, self.byzantine_ppm) as u32;
         self.tolerated_byzantine(self.members).min(sized_for)
@@ -578,14 +580,15 @@ pub struct Params {
     pub detection: Duration,
     /// Interval between attempts to reach members that are down.
     pub heal_period: Duration,
-    /// Initial backoff between dials to a seed. Doubles up to the [`heal_period`](Self::heal_period).
+    /// Initial backoff between dials to a seed. Doubles up to the
+    /// [`heal_period`](Self::heal_period).
     pub seed_backoff: Duration,
     /// Batching window for announcements (R7).
     pub batch_window: Duration,
     /// Time that one hop of a push is assumed to take.
     pub hop: Duration,
-    /// The factor by which this member currently stretches its timers, because it is short of CPU time or the network
-    /// is congested (R25). It ranges from 1 to 32.
+    /// The factor by which this member currently stretches its timers, because it is short of CPU
+    /// time or the network is congested (R25). It ranges from 1 to 32.
     ///
     /// The other fields assume a slowdown of 1. The time to detect a crash grows by at most this
     /// factor.
@@ -656,14 +659,14 @@ impl Params {
         self.detection * self.slowdown
     }
 
-    /// Returns the time for which late responses count as congestion (R25): 10 s by default. A liveness check that
-    /// the congestion has slowed down takes this long.
+    /// Returns the time for which late responses count as congestion (R25): 10 s by default. A
+    /// liveness check that the congestion has slowed down takes this long.
     pub fn congestion_memory(&self) -> Duration {
         self.check_duration() * CONGESTION_SLOWDOWN
     }
 
-    /// Returns the time after which the answer to a monitor's probe no longer shows that a member is alive. An on-path
-    /// attacker may have withheld it in order to release it after a crash.
+    /// Returns the time after which the answer to a monitor's probe no longer shows that a member
+    /// is alive. An on-path attacker may have withheld it in order to release it after a crash.
     pub(crate) fn answer_age_max(&self) -> Duration {
         self.stretch(self.rebuttal_timeout.max(self.heal_period))
     }
@@ -683,7 +686,8 @@ impl Params {
         self.train_interval() + self.train_duration()
     }
 
-    /// Returns the time from a round of the first probe train to its counterpart in the second (R11).
+    /// Returns the time from a round of the first probe train to its counterpart in the second
+    /// (R11).
     fn train_interval(&self) -> Duration {
         (self.patience + self.max_round_trip).max(self.probe_spacing * TRAIN_ROUNDS as u32)
     }
@@ -714,7 +718,8 @@ impl Params {
     /// The bound covers one lap of periodic audits over all members, and then the audit of the
     /// crashed member. That audit counts twice, because a newer note can restart it once. Each
     /// time, the audit may wait for one other liveness check, and for the indirect probing of all
-    /// other members. Attackers can also make it take four times as long, by faking congestion (R25).
+    /// other members. Attackers can also make it take four times as long, by faking congestion
+    /// (R25).
     pub fn audit_bound(&self, members: u32, has_packets: bool) -> Duration {
         self.audit_bound_with(CONGESTION_SLOWDOWN, members, has_packets)
     }
@@ -747,8 +752,8 @@ impl Params {
         (self.ping_timeout_min * 3).min(self.max_round_trip) / 20
     }
 
-    /// Returns the time from an unanswered ping to the accusation, if round trips are short and nothing suggests
-    /// overload (R1).
+    /// Returns the time from an unanswered ping to the accusation, if round trips are short and
+    /// nothing suggests overload (R1).
     pub fn quick_accusation_time(&self) -> Duration {
         self.ping_timeout_min * 2 + self.monitor_spacing() * (TRAIN_ROUNDS as u32 - 1)
     }

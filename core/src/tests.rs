@@ -1,5 +1,5 @@
-//! Checks that this version's encodings match the examples in docs/internals/wire.md byte for byte. Any change
-//! breaks compatibility with deployed members.
+//! Checks that this version's encodings match the examples in docs/internals/wire.md byte for byte.
+//! Any change breaks compatibility with deployed members.
 
 use crate::{
     ClusterId, MemberId, Wall,

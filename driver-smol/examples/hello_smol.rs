@@ -4,8 +4,8 @@
 //! cargo run --example hello_smol
 //! ```
 //!
-//! `testing::cluster_with` (feature `ca`) starts a certificate authority and the members on loopback,
-//! so this needs no set-up. The example `chat` joins a real cluster with an invite.
+//! `testing::cluster_with` (feature `ca`) starts a certificate authority and the members on
+//! loopback, so this needs no set-up. The example `chat` joins a real cluster with an invite.
 
 use ifrit_smol::{Event, Handlers, testing};
 use std::error::Error;

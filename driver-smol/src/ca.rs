@@ -22,8 +22,8 @@
 //! # }).expect("example failed");
 //! ```
 //!
-//! Members need the CA only to enrol and to renew their certificates. The command `ifrit ca` can use the CA's
-//! directory while your program is not running. See [`builder`] for more options.
+//! Members need the CA only to enrol and to renew their certificates. The command `ifrit ca` can
+//! use the CA's directory while your program is not running. See [`builder`] for more options.
 
 #[doc(inline)]
 pub use ifrit_ca::{

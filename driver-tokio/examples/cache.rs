@@ -1,5 +1,5 @@
-//! A sharded cache that hands its entries over. Enter `KEY=VALUE` to store or `KEY` to read, on any member. Most
-//! caches need no hand-over, and can follow `simple_cache` instead.
+//! A sharded cache that hands its entries over. Enter `KEY=VALUE` to store or `KEY` to read, on any
+//! member. Most caches need no hand-over, and can follow `simple_cache` instead.
 //!
 //! ```sh
 //! cargo run --example cache -- DIR
@@ -8,13 +8,15 @@
 //! On the first start, set `IFRIT_JOIN` to an invite from `ifrit ca invite`. After that, the
 //! member's identity is in DIR.
 //!
-//! Each key is stored on the member that owns it, and moves when its owner changes. On `SIGTERM`, on Ctrl-C or at the
-//! end of its input, a member hands its entries over and leaves, so a rolling restart loses none. The limits are:
+//! Each key is stored on the member that owns it, and moves when its owner changes. On `SIGTERM`,
+//! on Ctrl-C or at the end of its input, a member hands its entries over and leaves, so a rolling
+//! restart loses none. The limits are:
 //!
-//! - The entries of a member that crashes are lost. So are those that have not moved when the supervisor's grace period
-//!   ends; a hand-over moves 64 KiB per round trip.
+//! - The entries of a member that crashes are lost. So are those that have not moved when the
+//!   supervisor's grace period ends; a hand-over moves 64 KiB per round trip.
 //! - While entries move, a read can return a value that has been overwritten.
-//! - The last write wins by the owners' clocks, so clock skew can undo a write that follows a change of owner.
+//! - The last write wins by the owners' clocks, so clock skew can undo a write that follows a
+//!   change of owner.
 //! - A command to delete a key would need a tombstone.
 
 use futures_util::StreamExt;
@@ -41,14 +43,17 @@ pub(crate) type Error = Box<dyn std::error::Error + Send + Sync>;
 
 /// Maximum number of entries. A limit is needed because the data comes from untrusted peers.
 const ENTRIES_MAX: usize = 100_000;
-/// Maximum number of concurrent calls to each handler. Further requests wait, or are shed under overload.
+/// Maximum number of concurrent calls to each handler. Further requests wait, or are shed under
+/// overload.
 const CONCURRENCY: usize = 256;
 /// Size at which a request that moves entries is full.
 const BATCH_BYTES: usize = 64 * 1024;
-/// Delay before a request or a move is repeated. Members disagree about owners only while a change spreads.
+/// Delay before a request or a move is repeated. Members disagree about owners only while a change
+/// spreads.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 const ATTEMPTS: usize = 50;
-/// Time for which a read waits for other members' entries. It must be shorter than the read's own timeout of 10 s.
+/// Time for which a read waits for other members' entries. It must be shorter than the read's own
+/// timeout of 10 s.
 const PEEK_TIMEOUT: Duration = Duration::from_secs(8);
 /// Time that entries may take to reach their new owners after a change of membership.
 pub(crate) const SETTLING_TIME: Duration = Duration::from_secs(60);
@@ -85,7 +90,8 @@ async fn main() -> Result<(), Error> {
     std::process::exit(0)
 }
 
-/// Returns a future that completes on `SIGTERM` or Ctrl-C. Neither ends the process after this call.
+/// Returns a future that completes on `SIGTERM` or Ctrl-C. Neither ends the process after this
+/// call.
 fn shutdown_signal() -> std::io::Result<impl Future<Output = ()>> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
@@ -267,7 +273,8 @@ impl Shard {
         Ok("stored".to_owned())
     }
 
-    /// Returns a key's value. If the key has just changed its owner, its entry may still be elsewhere.
+    /// Returns a key's value. If the key has just changed its owner, its entry may still be
+    /// elsewhere.
     async fn read(&self, me: &Client, key: &str) -> Result<String, Failure> {
         let mut found = self.entries().get(key).cloned();
         if found.is_none() {
@@ -292,8 +299,8 @@ impl Shard {
         }
     }
 
-    /// Returns the members that may still have the entry of a key. If several members have joined at once, or a
-    /// partition has healed, that can be any of them.
+    /// Returns the members that may still have the entry of a key. If several members have joined
+    /// at once, or a partition has healed, that can be any of them.
     fn possible_holders(&self, snapshot: &Snapshot, key: &str) -> Vec<MemberId> {
         let mut members = Vec::from_iter(snapshot.members().filter(|it| it.id != snapshot.me().id));
 
@@ -309,7 +316,8 @@ impl Shard {
         Ok(self.entries().get(key).map(|entry| entry.encode(key)).unwrap_or_default())
     }
 
-    /// Takes over a batch of entries. A draining member refuses them, because it may be about to leave.
+    /// Takes over a batch of entries. A draining member refuses them, because it may be about to
+    /// leave.
     async fn on_move(self, context: Context, body: Bytes) -> Result<&'static str, Failure> {
         if context.client()?.snapshot().me().is_draining {
             return Err(Failure::new(WRONG_OWNER, "this member is draining"));

@@ -4,8 +4,9 @@
 //! cargo run --example hello_tokio
 //! ```
 //!
-//! `testing::cluster_with` (feature `ca`) starts a certificate authority and the members on loopback,
-//! so this needs no set-up. The example `join_with_invite` joins a real cluster with an invite.
+//! `testing::cluster_with` (feature `ca`) starts a certificate authority and the members on
+//! loopback, so this needs no set-up. The example `join_with_invite` joins a real cluster with an
+//! invite.
 
 use ifrit::{Event, Handlers, testing};
 use std::error::Error;

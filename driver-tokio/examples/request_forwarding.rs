@@ -54,7 +54,8 @@ async fn main() -> Result<(), Error> {
     Ok(me.leave().await?)
 }
 
-/// Returns a future that completes on `SIGTERM` or Ctrl-C. Neither ends the process after this call.
+/// Returns a future that completes on `SIGTERM` or Ctrl-C. Neither ends the process after this
+/// call.
 fn shutdown_signal() -> std::io::Result<impl Future<Output = ()>> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;

@@ -1,5 +1,5 @@
-//! Runs the tests of the two caches. With `test = true`, Cargo would not build their programs, which the command's
-//! tests run.
+//! Runs the tests of the two caches. With `test = true`, Cargo would not build their programs,
+//! which the command's tests run.
 
 #[path = "../examples/cache.rs"]
 #[expect(dead_code, reason = "the tests do not call `main`")]

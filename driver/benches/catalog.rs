@@ -1,8 +1,9 @@
 //! Checks that an update of the service catalog does not grow with the cluster.
 //!
-//! `cargo bench --bench catalog [-- MEMBERS]` measures each event among 1,000 members and among MEMBERS
-//! (10,000), half of which are down. It prints the mean times, and fails if one grows by more than
-//! [`GROWTH_MAX`]. A debug build compares every change with a full recomputation, so it only prints.
+//! `cargo bench --bench catalog [-- MEMBERS]` measures each event among 1,000 members and among
+//! MEMBERS (10,000), half of which are down. It prints the mean times, and fails if one grows by
+//! more than [`GROWTH_MAX`]. A debug build compares every change with a full recomputation, so it
+//! only prints.
 
 #[path = "../src/client/discovery/catalog.rs"]
 #[allow(dead_code, unreachable_pub, unused_imports, reason = "only the indexer is measured")]
@@ -29,8 +30,8 @@ const INSTANCES: u32 = 100;
 /// The mean time of each kind of event.
 type Times = Vec<(&'static str, Duration)>;
 
-/// Returns the mean time, without the slowest twentieth, which the scheduler may have interrupted. A
-/// median would miss a scan that only some of the events cause.
+/// Returns the mean time, without the slowest twentieth, which the scheduler may have interrupted.
+/// A median would miss a scan that only some of the events cause.
 fn mean(measure: impl FnMut(usize) -> Duration) -> Duration {
     let mut samples: Vec<_> = (0..SAMPLES).map(measure).collect();
     samples.sort();

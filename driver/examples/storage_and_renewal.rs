@@ -7,7 +7,8 @@
 //! ```
 //!
 //! The member listens on IP:PORT, and keeps its state in DIR. On the first start, set `IFRIT_JOIN`
-//! to an invite from `ifrit ca invite`. The example `event_loop` is a simpler form of this event loop.
+//! to an invite from `ifrit ca invite`. The example `event_loop` is a simpler form of this event
+//! loop.
 
 use ifrit_driver::{
     Clock,

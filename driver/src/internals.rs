@@ -7,20 +7,20 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-/// The role that permits tags other than plain words. Proxies read such tags as configuration, which
-/// can redirect the traffic of any service.
+/// The role that permits tags other than plain words. Proxies read such tags as configuration,
+/// which can redirect the traffic of any service.
 pub const ROUTES_ROLE: &str = "routes";
 
 /// Maximum number of calls queued for the event loop, across all clients. Further callers wait for
 /// capacity.
 pub const CALLS_MAX: usize = 256;
 
-/// The place where an event loop leaves its node while it waits. Whoever takes the node out must put
-/// it back before the loop is polled again.
+/// The place where an event loop leaves its node while it waits. Whoever takes the node out must
+/// put it back before the loop is polled again.
 pub type NodeSlot = Arc<Mutex<Option<Box<Node>>>>;
 
-/// Returns the default address to listen on: `0.0.0.0`, or the dual-stack `[::]` if the host supports IPv6 and has
-/// no default route for IPv4.
+/// Returns the default address to listen on: `0.0.0.0`, or the dual-stack `[::]` if the host
+/// supports IPv6 and has no default route for IPv4.
 pub fn all_interfaces(host: &dyn Host) -> IpAddr {
     // This address is reserved for documentation (RFC 5737), so only a default route covers it.
     let has_ipv4 = host.source_towards(([192, 0, 2, 1], 9).into()).is_some();

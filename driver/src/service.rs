@@ -7,8 +7,8 @@
 //! ifrit/passing/NAME/PORT   1 while the instance is healthy; otherwise empty or absent
 //! ```
 //!
-//! The second key is *withdrawable* (R29): clearing it does not wait for the member's budget of value changes. A
-//! failure is therefore published at once.
+//! The second key is *withdrawable* (R29): clearing it does not wait for the member's budget of
+//! value changes. A failure is therefore published at once.
 
 #[doc(inline)]
 pub use crate::internals::ROUTES_ROLE;
@@ -42,8 +42,8 @@ const TAG_MAX: usize = 255;
 
 /// An instance of a service that a member offers, identified by its name and port.
 ///
-/// If a member offers several instances of one service, other members use only the newest passing instance. A
-/// member therefore cannot attract more than its share of the traffic.
+/// If a member offers several instances of one service, other members use only the newest passing
+/// instance. A member therefore cannot attract more than its share of the traffic.
 ///
 /// ```
 /// let web = ifrit_driver::service::ServiceDefinition::new("web", 8080).with_tag("v2");
@@ -65,7 +65,8 @@ pub struct ServiceDefinition {
     pub tags: BTreeSet<String>,
 }
 
-/// The health of a service instance. [`Health::is_passing`] tells whether it should receive traffic.
+/// The health of a service instance. [`Health::is_passing`] tells whether it should receive
+/// traffic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Health {
@@ -79,11 +80,11 @@ pub enum Health {
     Maintenance,
     /// The member is down. Only readers assign this; if published, it means critical.
     Down,
-    /// The instance was passing when the reader was cut off from its member, and no other instance in the
-    /// same answer passes. Only readers assign this.
+    /// The instance was passing when the reader was cut off from its member, and no other instance
+    /// in the same answer passes. Only readers assign this.
     Stale,
-    /// The member is live, but its latest report has been missing for the detection bound. Only readers
-    /// assign this.
+    /// The member is live, but its latest report has been missing for the detection bound. Only
+    /// readers assign this.
     Unknown,
 }
 
@@ -95,8 +96,9 @@ pub struct Instance {
     pub service: String,
     /// The member that offers the instance and has signed this record.
     pub member: MemberId,
-    /// The name in the member's certificate, or else the member's id. This is never a declared name, because a
-    /// member could declare another member's name to displace that member's instance in a proxy.
+    /// The name in the member's certificate, or else the member's id. This is never a declared
+    /// name, because a member could declare another member's name to displace that member's
+    /// instance in a proxy.
     pub node: String,
     /// The instance's address, and possibly a second one of the other family.
     pub addrs: Vec<SocketAddr>,
@@ -207,7 +209,8 @@ impl ServiceDefinition {
         Ok(())
     }
 
-    /// Returns the addresses at which the instance is listed, given those that its member advertises.
+    /// Returns the addresses at which the instance is listed, given those that its member
+    /// advertises.
     pub fn addrs(&self, advertised: &[SocketAddr]) -> Vec<SocketAddr> {
         let own_ips = || advertised.iter().map(|addr| addr.ip().to_canonical());
         let with_port = |ip: IpAddr| SocketAddr::new(ip, self.port);
@@ -233,10 +236,11 @@ impl ServiceDefinition {
         self.changes(health, false, view)
     }
 
-    /// Like [`publish`](Self::publish), but for an instance that the member offered before its restart.
+    /// Like [`publish`](Self::publish), but for an instance that the member offered before its
+    /// restart.
     ///
-    /// This method succeeds even if the member has since lost a role or an address. Other members ignore whatever
-    /// the member is not permitted to publish.
+    /// This method succeeds even if the member has since lost a role or an address. Other members
+    /// ignore whatever the member is not permitted to publish.
     ///
     /// # Errors
     /// Fails if the definition is invalid, or the member has too many instances.
@@ -498,7 +502,8 @@ impl Instance {
         candidates.into_iter().map(|candidate| candidate.instance).collect()
     }
 
-    /// Returns the instance as passing, if it is in maintenance only because its member is draining.
+    /// Returns the instance as passing, if it is in maintenance only because its member is
+    /// draining.
     pub fn undrained(&self) -> Option<Self> {
         self.is_drained.then(|| Self { health: Health::Passing, is_drained: false, ..self.clone() })
     }

@@ -1,13 +1,14 @@
-//! A complete member in a plain `UdpSocket` loop. This is the recommended way to embed Ifrit in your
-//! own event loop: [`Node`] brings QUIC and TLS, so you only pass on packets and the time.
+//! A complete member in a plain `UdpSocket` loop. This is the recommended way to embed Ifrit in
+//! your own event loop: [`Node`] brings QUIC and TLS, so you only pass on packets and the time.
 //!
 //! ```sh
 //! cargo run --example event_loop
 //! ```
 //!
 //! Three members run on loopback, one per thread, and greet each other. Then one crashes, and the
-//! others detect that and leave. They get their certificates from an in-memory [`Authority`], and keep no state.
-//! The example `storage_and_renewal` adds what a member needs in production: files, enrolment and renewal.
+//! others detect that and leave. They get their certificates from an in-memory [`Authority`], and
+//! keep no state. The example `storage_and_renewal` adds what a member needs in production: files,
+//! enrolment and renewal.
 #![expect(clippy::disallowed_types, reason = "this program owns the sockets")]
 #![expect(clippy::disallowed_methods, reason = "this program reads the clocks")]
 

@@ -34,11 +34,11 @@
 //! same way. `tests/examples/find_a_race.rs` uses this approach to find a bug in a sharded service.
 //!
 //! # Supported APIs
-//! Each member has its own single-threaded tokio runtime, whose clock is driven by the [`Simulation`].
-//! The following work unchanged:
-//! - the entire [`Client`] and [`Builder`] API. To give members a name and roles, pass a [`Grant`] to
-//!   [`Simulation::start_with`]. Each member has a simulated [disk](Simulation::disk) for its data directory, and a real
-//!   [directory](Virtual::dir) for your own files;
+//! Each member has its own single-threaded tokio runtime, whose clock is driven by the
+//! [`Simulation`]. The following work unchanged:
+//! - the entire [`Client`] and [`Builder`] API. To give members a name and roles, pass a [`Grant`]
+//!   to [`Simulation::start_with`]. Each member has a simulated [disk](Simulation::disk) for its
+//!   data directory, and a real [directory](Virtual::dir) for your own files;
 //! - enrolment and certificate renewal, in a cluster [with the real CA](Simulation::with_ca);
 //! - `tokio::spawn`, `tokio::time`, `tokio::sync`, and runtime-independent futures. A crash aborts
 //!   all tasks on the member's runtime.
@@ -46,9 +46,10 @@
 //! The following are unsupported or break determinism:
 //! - sockets other than Ifrit's: `tokio::net` panics;
 //! - `std::time::Instant::now()` and `SystemTime::now()`, which return real time. Use
-//!   `tokio::time::Instant` and [`Diagnostics::now`](ifrit_driver::diagnostics::Diagnostics::now) instead;
-//! - comparing the `tokio::time::Instant`s of different members, whose runtimes have unrelated clocks. To measure
-//!   across members, use [`Runtime::now`](ifrit_driver::driver::Runtime::now);
+//!   `tokio::time::Instant` and [`Diagnostics::now`](ifrit_driver::diagnostics::Diagnostics::now)
+//!   instead;
+//! - comparing the `tokio::time::Instant`s of different members, whose runtimes have unrelated
+//!   clocks. To measure across members, use [`Runtime::now`](ifrit_driver::driver::Runtime::now);
 //! - threads (including `spawn_blocking`), smol timers, and operating system randomness.
 //!   `tokio::select!` polls its branches in random order unless you specify `biased;`, and
 //!   `HashMap` iteration order is also random;
@@ -56,18 +57,19 @@
 //!   member is busy.
 //!
 //! # Time and its cost
-//! Virtual time jumps from one packet or timer to the next. An idle member costs about 0.2 ms of CPU time per
-//! virtual second, or about 1 ms if it runs tasks of your own. While all members are crashed or stopped, even days
-//! of virtual time cost almost no CPU time. If the test or another member spawns or wakes a member's task, that
-//! task runs within a millisecond of virtual time.
+//! Virtual time jumps from one packet or timer to the next. An idle member costs about 0.2 ms of
+//! CPU time per virtual second, or about 1 ms if it runs tasks of your own. While all members are
+//! crashed or stopped, even days of virtual time cost almost no CPU time. If the test or another
+//! member spawns or wakes a member's task, that task runs within a millisecond of virtual time.
 //!
-//! tokio does not expose the deadline of its next timer. The simulator therefore polls each member that runs tasks
-//! of your own, including handlers. It polls every millisecond at first, and every 4 ms once the member's event
-//! loop has been idle for 16 ms.
+//! tokio does not expose the deadline of its next timer. The simulator therefore polls each member
+//! that runs tasks of your own, including handlers. It polls every millisecond at first, and every
+//! 4 ms once the member's event loop has been idle for 16 ms.
 //!
-//! **The `tokio::time` timers of such a member may fire up to one polling interval late.** These delays add up in a
-//! loop of short sleeps. After the member has stopped, its timers may be late by 1/256 of the time since the stop.
-//! The timers of the test itself are exact, and so is [`Runtime::sleep`](ifrit_driver::driver::Runtime::sleep).
+//! **The `tokio::time` timers of such a member may fire up to one polling interval late.** These
+//! delays add up in a loop of short sleeps. After the member has stopped, its timers may be late by
+//! 1/256 of the time since the stop. The timers of the test itself are exact, and so is
+//! [`Runtime::sleep`](ifrit_driver::driver::Runtime::sleep).
 //!
 //! Unoptimised dependencies are far slower. To optimise them, add this to your `Cargo.toml`:
 //!
@@ -145,8 +147,9 @@ impl Simulation {
         Self::builder(seed).build()
     }
 
-    /// Like [`Simulation::new`], but members enrol with the real CA, get their contacts from it, and renew their
-    /// certificates. The CA costs a few milliseconds of CPU time per virtual second.
+    /// Like [`Simulation::new`], but members enrol with the real CA, get their contacts from it,
+    /// and renew their certificates. The CA costs a few milliseconds of CPU time per virtual
+    /// second.
     ///
     /// ```
     /// # use {ifrit_sim::app::{CaSetup, Simulation}, std::time::Duration};
@@ -217,8 +220,8 @@ impl Simulation {
         started.into_iter().map(|(client, ())| client).collect()
     }
 
-    /// Like [`Simulation::start`], but the CA attests the name and roles in `grant`, and `program` also
-    /// returns a value of your choice, such as the state of your service.
+    /// Like [`Simulation::start`], but the CA attests the name and roles in `grant`, and `program`
+    /// also returns a value of your choice, such as the state of your service.
     ///
     /// With the real CA, the grant applies only if each member has an invite of its own (see
     /// [`AdmissionMethod`]).
@@ -290,13 +293,14 @@ impl Simulation {
         self.world.ca_mut().expect("the cluster has no CA: create it with `Simulation::with_ca`")
     }
 
-    /// Returns the simulated disk that holds a member's data directory. You can fill the disk, back it up and
-    /// restore it.
+    /// Returns the simulated disk that holds a member's data directory. You can fill the disk, back
+    /// it up and restore it.
     pub fn disk(&mut self, member: usize) -> &Disk {
         self.world.clients.disk(member)
     }
 
-    /// Like [`Simulation::crash`], but the member's [disk](Simulation::disk) also loses writes that were not synced.
+    /// Like [`Simulation::crash`], but the member's [disk](Simulation::disk) also loses writes that
+    /// were not synced.
     pub fn lose_power(&mut self, member: usize) {
         self.crash(member);
         self.world.lose_power(member);
@@ -304,8 +308,9 @@ impl Simulation {
 
     /// Revokes a member's certificate.
     ///
-    /// If the cluster has the real CA, members fetch the new revocation list from the CA. Otherwise, the first
-    /// other member that is running receives the list, and gossips it to the rest.
+    /// If the cluster has the real CA, members fetch the new revocation list from the CA.
+    /// Otherwise, the first other member that is running receives the list, and gossips it to the
+    /// rest.
     ///
     /// # Panics
     /// Panics if the CA fails, or if no other member accepts the list.
@@ -394,7 +399,8 @@ impl Simulation {
     /// application misbehave, [start](Self::start) a member with a different program.
     ///
     /// # Panics
-    /// Panics if the strategy is not in [`LIES`], the member is not running, or the cluster has the real CA.
+    /// Panics if the strategy is not in [`LIES`], the member is not running, or the cluster has the
+    /// real CA.
     pub fn lie(&mut self, member: usize, lie: &str) {
         assert!(self.world.ca().is_none(), "only a member of `Simulation::new` can lie");
         let strategy = adversary::strategy(lie)
@@ -418,9 +424,9 @@ impl Simulation {
         self.world.net.conditions.loss_ppm = ppm(rate.clamp(0.0, 1.0));
     }
 
-    /// Sets whether a packet with a short [delay](Self::set_delay) overtakes earlier packets between the same
-    /// members. By default, it waits for them. A packet that is overtaken by more than an eighth of a round trip counts
-    /// as lost, which can lower the throughput.
+    /// Sets whether a packet with a short [delay](Self::set_delay) overtakes earlier packets
+    /// between the same members. By default, it waits for them. A packet that is overtaken by more
+    /// than an eighth of a round trip counts as lost, which can lower the throughput.
     pub fn set_reordering(&mut self, reorders: bool) {
         self.world.net.conditions.is_ordered = !reorders;
     }
@@ -430,8 +436,8 @@ impl Simulation {
         self.world.net.conditions.latency = Latency::Uniform(min, max.max(min));
     }
 
-    /// Drops this fraction, from 0 to 1, of the packets that a member sends or receives, in addition to the
-    /// [network's loss](Self::set_loss). The member need not have started yet.
+    /// Drops this fraction, from 0 to 1, of the packets that a member sends or receives, in
+    /// addition to the [network's loss](Self::set_loss). The member need not have started yet.
     pub fn set_member_loss(&mut self, member: usize, rate: f64) {
         self.enrol(member + 1);
         self.world.net.conditions.member_loss_ppm[member] = ppm(rate.clamp(0.0, 1.0));
@@ -444,15 +450,15 @@ impl Simulation {
         self.world.net.conditions.member_delay[member] = delay;
     }
 
-    /// Limits the bytes per second that a member can send, or lifts the limit. Its uplink queues packets for up
-    /// to 200 ms, and drops the rest. The member need not have started yet.
+    /// Limits the bytes per second that a member can send, or lifts the limit. Its uplink queues
+    /// packets for up to 200 ms, and drops the rest. The member need not have started yet.
     pub fn set_member_bandwidth(&mut self, member: usize, bytes_per_second: Option<u64>) {
         self.enrol(member + 1);
         self.world.set_bandwidth(member, bytes_per_second);
     }
 
-    /// Puts members at a site, where they share an uplink and a downlink to all other members. `None` means
-    /// unlimited. The members need not have started yet.
+    /// Puts members at a site, where they share an uplink and a downlink to all other members.
+    /// `None` means unlimited. The members need not have started yet.
     ///
     /// ```
     /// # use {ifrit_sim::app::{Capacity, Simulation}, std::time::Duration};
@@ -506,8 +512,8 @@ impl Simulation {
         self.world.now().since(Mono::ORIGIN)
     }
 
-    /// Returns a hash of all packets sent so far. A test produces the same digest for the same seed,
-    /// unless the code under test is non-deterministic.
+    /// Returns a hash of all packets sent so far. A test produces the same digest for the same
+    /// seed, unless the code under test is non-deterministic.
     pub fn digest(&self) -> u64 {
         self.world.digest()
     }
@@ -587,15 +593,16 @@ pub struct SimulationBuilder {
 }
 
 impl SimulationBuilder {
-    /// Sets the timing preset, as `ifrit ca init --preset` does. The default is [`Preset::Lan`]. This does not
-    /// change the [latency](Simulation::set_delay) of the simulated network.
+    /// Sets the timing preset, as `ifrit ca init --preset` does. The default is [`Preset::Lan`].
+    /// This does not change the [latency](Simulation::set_delay) of the simulated network.
     pub fn preset(mut self, preset: Preset) -> Self {
         self.setup.spec.preset = preset;
         self
     }
 
-    /// Sets the lease, as `ifrit ca init --lease` does. A certificate's [lifetime](CaSetup::lifetime) must be at least
-    /// a quarter of the lease, or 40 minutes if that is less.
+    /// Sets the lease, as `ifrit ca init --lease` does. A certificate's
+    /// [lifetime](CaSetup::lifetime) must be at least a quarter of the lease, or 40 minutes if that
+    /// is less.
     pub fn lease(mut self, lease: Duration) -> Self {
         self.setup.spec.lease = Some(lease);
         self
@@ -661,8 +668,8 @@ impl TestRuntime {
         self.runtime.metrics().num_alive_tasks() > 0
     }
 
-    /// Runs `test` from `now` on, until it completes, `next` is reached, or it needs a member to run.
-    /// Time advances in whole milliseconds.
+    /// Runs `test` from `now` on, until it completes, `next` is reached, or it needs a member to
+    /// run. Time advances in whole milliseconds.
     fn run<F: Future>(&self, mut test: Pin<&mut F>, now: Mono, next: Mono) -> Option<F::Output> {
         advance(&self.runtime, now.since(self.now()));
         let next_tick = || Instant::now() + Duration::from_nanos(1);

@@ -101,7 +101,8 @@ pub(crate) fn member_list(listed: &[usize]) -> String {
     }
 }
 
-/// Like [`member_list`], but with the name of the group that has exactly these members: `east (members 0–5)`.
+/// Like [`member_list`], but with the name of the group that has exactly these members:
+/// `east (members 0–5)`.
 pub(crate) fn group_or_list(groups: &BTreeMap<String, Vec<usize>>, listed: &[usize]) -> String {
     match groups.iter().find(|(_, members)| *members == listed) {
         Some((name, _)) => format!("{name} ({})", member_list(listed)),

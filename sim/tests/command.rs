@@ -463,7 +463,8 @@ fn output_does_not_overwrite_a_fault_trace() {
     assert_eq!(std::fs::read_to_string(dir.path().join("x.csv")).unwrap(), rows);
 }
 
-/// After an intended change, update the snapshots with `UPDATE=1 cargo test --test sim_command timelines`.
+/// After an intended change, update the snapshots with
+/// `UPDATE=1 cargo test --test sim_command timelines`.
 #[test]
 fn timelines_match_their_snapshots() {
     for name in ["crash", "rebuttal", "join"] {

@@ -51,7 +51,8 @@ fn main() {
     let mut world = World::bootstrap(Setup { latency, ..shipped::setup(MEMBERS, 1).quic() });
     world.run_for(Duration::from_secs(1));
     world.converge_within(Duration::from_secs(60));
-    // Members open their remaining links with their first pings, which must not count as idle traffic.
+    // Members open their remaining links with their first pings, which must not count as idle
+    // traffic.
     world.run_for(world.params().ping_interval() * 4);
     let before = sent(&world);
     world.run_for(SPAN * COUNT);

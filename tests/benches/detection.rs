@@ -1,5 +1,5 @@
-//! Measures crash detection when the rings fail, accuracy between members that cannot reach each other,
-//! and the traffic that both cost (R15 to R17).
+//! Measures crash detection when the rings fail, accuracy between members that cannot reach each
+//! other, and the traffic that both cost (R15 to R17).
 //!
 //! `cargo bench --bench detection -- CASE MEMBERS SEED [NUMBER]`
 //!
@@ -16,8 +16,8 @@
 //! | `no-address` | one member advertises no address |
 //! | `eavesdropper` | the unencrypted probes of NUMBER members are voided |
 //!
-//! The cluster has the defaults of `ifrit ca init`. The environment can set `RINGS`, `LOSS` (in %), `FOR`
-//! (seconds, 300 by default), `QUIC`, `NO_PACKETS` and `NO_AUDITS`.
+//! The cluster has the defaults of `ifrit ca init`. The environment can set `RINGS`, `LOSS` (in %),
+//! `FOR` (seconds, 300 by default), `QUIC`, `NO_PACKETS` and `NO_AUDITS`.
 
 mod shipped;
 

@@ -1,9 +1,9 @@
 //! Measures the CPU time that each kind of frame costs a member: per frame, per work unit (R23) and
 //! per megabyte.
 //!
-//! Run with `cargo bench --bench frames [-- MEMBERS]`.
-//! [`ifrit_core::internals::WORK_PER_SECOND`] assumes that a unit takes about 20 ns. Results for 1000
-//! members on a shared core, with a clock resolution of 4 ms per 2000 frames:
+//! Run with `cargo bench --bench frames [-- MEMBERS]`. [`ifrit_core::internals::WORK_PER_SECOND`]
+//! assumes that a unit takes about 20 ns. Results for 1000 members on a shared core, with a clock
+//! resolution of 4 ms per 2000 frames:
 //!
 //! | kind | bytes | µs each | ns per unit | CPU s per MB |
 //! |---|---|---|---|---|

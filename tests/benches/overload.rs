@@ -1,5 +1,5 @@
-//! Measures what completes under overload, with and without a concurrency limit, in virtual time. Arrivals are
-//! random, and a round trip takes 10 ms.
+//! Measures what completes under overload, with and without a concurrency limit, in virtual time.
+//! Arrivals are random, and a round trip takes 10 ms.
 //!
 //! `cargo bench --bench overload`
 
@@ -38,7 +38,8 @@ enum Caller {
 struct Case {
     name: &'static str,
     peers: usize,
-    /// The sizes of the bodies. If both are 0, the handler is the bottleneck, and otherwise the uplink of member 0.
+    /// The sizes of the bodies. If both are 0, the handler is the bottleneck, and otherwise the
+    /// uplink of member 0.
     upload: usize,
     download: usize,
     caller: Caller,
@@ -119,8 +120,8 @@ impl Case {
         (net, members)
     }
 
-    /// Offers `load` times the capacity for `span`. Returns the percentage of the capacity that completes after the
-    /// first 2.5 timeouts, and the sorted latencies of all successes.
+    /// Offers `load` times the capacity for `span`. Returns the percentage of the capacity that
+    /// completes after the first 2.5 timeouts, and the sorted latencies of all successes.
     fn measure(self, load: f64, limit: Duration, span: Duration) -> (f64, Vec<Duration>) {
         let (mut net, members) = self.start();
         let mut rng = TestRng::deterministic_rng(RngAlgorithm::ChaCha);
@@ -171,7 +172,8 @@ impl Case {
     }
 }
 
-/// Stalls the handler of a fixed pool of workers, which normally wait for 40 % of their timeout. Prints what they lose.
+/// Stalls the handler of a fixed pool of workers, which normally wait for 40 % of their timeout.
+/// Prints what they lose.
 fn pool_after_a_stall(limit: Duration) {
     let (mut net, members) = LIMITED.start();
     let workers = (0.4 * limit.as_secs_f64() * LIMITED.capacity()) as usize;

@@ -1,8 +1,9 @@
 //! Checks that the work which a peer can trigger does not grow with the cluster.
 //!
-//! `cargo bench --bench scans [-- MEMBERS]` measures each event among 1,000 members and among MEMBERS
-//! (10,000), half of which are down. It prints the mean times, and fails if one grows by more than
-//! [`GROWTH_MAX`]. A debug build compares every change with a full recomputation, so it only prints.
+//! `cargo bench --bench scans [-- MEMBERS]` measures each event among 1,000 members and among
+//! MEMBERS (10,000), half of which are down. It prints the mean times, and fails if one grows by
+//! more than [`GROWTH_MAX`]. A debug build compares every change with a full recomputation, so it
+//! only prints.
 
 use ifrit_core::{MemberId, Now, PersistedState, internals::Rings, view::State};
 use ifrit_node::{Node, NodeConfig, NodeInput, NodeOutput, pki::Identity};
@@ -22,8 +23,8 @@ const SUPPORTS: u8 = 3;
 /// The mean time of each kind of event.
 type Times = Vec<(&'static str, Duration)>;
 
-/// Returns the mean time, without the slowest twentieth, which the scheduler may have interrupted. A
-/// median would miss a scan that only some of the events cause.
+/// Returns the mean time, without the slowest twentieth, which the scheduler may have interrupted.
+/// A median would miss a scan that only some of the events cause.
 fn mean(measure: impl FnMut(usize) -> Duration) -> Duration {
     let mut samples: Vec<_> = (0..SAMPLES).map(measure).collect();
     samples.sort();
@@ -65,8 +66,8 @@ impl ScanBench {
         cluster
     }
 
-    /// Has each odd member accused as it would be after a mass crash: on the first rings (R6), by the
-    /// closest predecessor that is still running.
+    /// Has each odd member accused as it would be after a mass crash: on the first rings (R6), by
+    /// the closest predecessor that is still running.
     fn crash_half(&mut self) {
         let crashed: Vec<_> = (1..self.peers.len()).step_by(2).collect();
 
@@ -129,7 +130,8 @@ impl ScanBench {
         self.gossip(Bundle::of(newcomer.id).certificate(&newcomer.certificate).note(&note))
     }
 
-    /// Has a member sign a note whose lease is about to end. Returns the time that its removal takes.
+    /// Has a member sign a note whose lease is about to end. Returns the time that its removal
+    /// takes.
     fn expire_member(&mut self, n: u32) -> Duration {
         let lease = self.victim.member.view().params().lease.as_millis() as u64;
         let mut newcomer = self.victim.peer(n);

@@ -1,9 +1,9 @@
 //! Checks that a cluster of ephemeral members levels off under continuous replacement.
 //!
-//! `cargo bench --bench turnover [-- REPLACEMENTS]`. Ten members run at a time, and
-//! the oldest is replaced again and again. The cluster's lease is 32 s, so certificates last 10 s
-//! instead of 50 minutes. Fails if a size in the last quarter of the run exceeds the same size in the
-//! first half by more than 50 %.
+//! `cargo bench --bench turnover [-- REPLACEMENTS]`. Ten members run at a time, and the oldest is
+//! replaced again and again. The cluster's lease is 32 s, so certificates last 10 s instead of 50
+//! minutes. Fails if a size in the last quarter of the run exceeds the same size in the first half
+//! by more than 50 %.
 #![expect(clippy::unwrap_used, reason = "benchmarks should panic at the point of failure")]
 
 use ifrit_ca as ca;

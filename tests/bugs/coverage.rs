@@ -1,5 +1,6 @@
-//! Tests the generator and the search: generated scenarios must reach every mark of `marks.txt`, and the search must
-//! find a planted bug. `tests/bugs/run` builds this in the copy of the source that has the marks and the bugs.
+//! Tests the generator and the search: generated scenarios must reach every mark of `marks.txt`,
+//! and the search must find a planted bug. `tests/bugs/run` builds this in the copy of the source
+//! that has the marks and the bugs.
 #![cfg(ifrit_marks)]
 
 use ifrit_core::{marks::take_mark, planted::plant};
@@ -56,7 +57,8 @@ fn with_bug<T>(bug: &str, run: impl FnOnce() -> T) -> T {
     result
 }
 
-/// Runs a scenario for `tests/bugs/run`. Building `ifrit-sim` instead would replace the binary that has no bugs.
+/// Runs a scenario for `tests/bugs/run`. Building `ifrit-sim` instead would replace the binary that
+/// has no bugs.
 #[test]
 fn scenario_passes() {
     let name = std::env::var("SCENARIO").expect("SCENARIO names a file in tests/scenarios");

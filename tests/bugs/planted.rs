@@ -1,5 +1,6 @@
-//! Switches between the bugs of `bugs.toml`. This file becomes a module of the core, but only in the copy that `plant`
-//! makes. [`plant`] or the variable `IFRIT_BUG` selects the bug that is active in the process.
+//! Switches between the bugs of `bugs.toml`. This file becomes a module of the core, but only in
+//! the copy that `plant` makes. [`plant`] or the variable `IFRIT_BUG` selects the bug that is
+//! active in the process.
 
 use std::{
     env,
@@ -9,9 +10,10 @@ use std::{
 
 /// Plants a bug, as a statement before or after the correct code.
 ///
-/// - `planted!(Bug => wrong)` runs `wrong` if the bug is active, and `planted!(Bug if condition => wrong)` only if the
-///   condition holds too.
-/// - `planted!(Bug => let name = wrong)` replaces the value of the variable `name` if the bug is active.
+/// - `planted!(Bug => wrong)` runs `wrong` if the bug is active, and
+///   `planted!(Bug if condition => wrong)` only if the condition holds too.
+/// - `planted!(Bug => let name = wrong)` replaces the value of the variable `name` if the bug is
+///   active.
 #[macro_export]
 macro_rules! planted {
     ($bug:ident => let $name:ident = $wrong:expr) => {

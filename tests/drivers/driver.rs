@@ -21,7 +21,8 @@ pub(crate) enum Threading {
 }
 
 thread_local! {
-    /// The mode of the test on this thread. A type parameter would compile every scenario twice as often.
+    /// The mode of the test on this thread. A type parameter would compile every scenario twice as
+    /// often.
     static THREADING: Cell<Option<Threading>> = const { Cell::new(None) };
 }
 

@@ -125,7 +125,8 @@ pub(crate) async fn custom_event_loop_interoperates_with_drivers<D: Driver>() {
     let id = load_identity(&dir).expect("identity was just saved").id();
     let (client, seed): (Client, SocketAddr) =
         (cluster.members[0].clone(), cluster.members[0].local_addr());
-    // The last process outlives the members, which would otherwise wait for it to acknowledge a response.
+    // The last process outlives the members, which would otherwise wait for it to acknowledge a
+    // response.
     let (mut epoch, mut running) = (0, None);
     for phase in ["the first start", "after a kill"] {
         drop(running.take());

@@ -32,7 +32,8 @@ mod values;
 /// Generates one `#[test]` per scenario, driver and threading mode. They are grouped by scenario,
 /// so that the variants of a scenario that waits for a timer wait at the same time.
 ///
-/// An attribute before a scenario applies to all variants, and one after it to the single-runtime variants.
+/// An attribute before a scenario applies to all variants, and one after it to the single-runtime
+/// variants.
 macro_rules! on_both_drivers {
     ($($(#[$all:meta])* $module:ident :: $scenario:ident $(#[$single:meta])?),* $(,)?) => {$(
         mod $scenario {

@@ -593,7 +593,8 @@ fn leaving_member_owns_no_keys_before_it_refuses_requests() {
             assert_ne!(other.snapshot().owner([key]).unwrap().id, leaver.id());
         }
 
-        // A leaving member keeps its keys if no other member can own them, and still serves requests.
+        // A leaving member keeps its keys if no other member can own them, and still serves
+        // requests.
         let id = leaver.id();
         assert_eq!(other.snapshot().among(|member| member.id == id).owner(""), Some(&member));
         assert_eq!(other.request(id, "hello").await, Ok("hello".into()));

@@ -61,8 +61,9 @@ impl Net {
         self.world.converge_within(SECOND * 20);
     }
 
-    /// Returns the bodies that `member` received from author `of`, keyed by the author's generation.
-    /// Panics if a broadcast is out of order, duplicated, or missing without a notification.
+    /// Returns the bodies that `member` received from author `of`, keyed by the author's
+    /// generation. Panics if a broadcast is out of order, duplicated, or missing without a
+    /// notification.
     fn received(&self, member: usize, of: usize) -> BTreeMap<u64, Vec<Vec<u8>>> {
         let wanted = self.world.id(of);
         let mut next: BTreeMap<(MemberId, u64), u64> = BTreeMap::new();
@@ -181,7 +182,8 @@ fn author_resumes_and_receiver_catches_up_after_restart() {
 
 const TOPICS: [&str; 8] = ["", "a", "b", "c", "d", "e", "f", "g"];
 
-/// The broadcasts that all members together have received, and those that they were told they had missed.
+/// The broadcasts that all members together have received, and those that they were told they had
+/// missed.
 #[derive(Default)]
 struct Tally {
     received: AtomicU64,
@@ -263,8 +265,9 @@ fn backlog_on_one_topic_does_not_block_a_small_broadcast_on_another() {
     }
 }
 
-/// Fills every member's storage for the first member with delivered broadcasts, on seven topics. Then lets that member
-/// send `count` broadcasts at once on another topic, and checks that all members receive them.
+/// Fills every member's storage for the first member with delivered broadcasts, on seven topics.
+/// Then lets that member send `count` broadcasts at once on another topic, and checks that all
+/// members receive them.
 fn check_burst_beside_old_topics(size: usize, count: u64, degrade: impl FnOnce(&mut Simulation)) {
     let (mut net, tally) = (Simulation::new(1), Arc::default());
     let members = start_counting(&mut net, size, &tally);

@@ -1,5 +1,5 @@
-//! The library's promise of isolation, which the invariant `isolation` checks in generated scenarios. For more of
-//! them, run `ifrit-sim sweep --generated --theme load --seeds 0..300`.
+//! The library's promise of isolation, which the invariant `isolation` checks in generated
+//! scenarios. For more of them, run `ifrit-sim sweep --generated --theme load --seeds 0..300`.
 
 use futures_util::future::{join, join_all, pending, select};
 use ifrit_driver::{
@@ -180,7 +180,8 @@ fn finished_stream_can_be_read_after_a_stateless_reset() {
     let mut stream = net.run(me.open_stream(peer.id())).unwrap();
     net.run_for(Duration::from_secs(1));
 
-    // The restarted peer answers this request's packet, which belongs to the old link, with a reset.
+    // The restarted peer answers this request's packet, which belongs to the old link, with a
+    // reset.
     net.crash(1);
     net.restart(1);
     assert!(net.run(me.request(peer.id(), vec![7; 1000])).is_err());

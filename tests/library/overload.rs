@@ -120,7 +120,8 @@ fn overloaded_link_keeps_its_throughput() {
     }
 }
 
-/// Offers `rate` requests a second for 80 s, to each of `shards` in turn. Returns the results of the last minute.
+/// Offers `rate` requests a second for 80 s, to each of `shards` in turn. Returns the results of
+/// the last minute.
 async fn offer_to_all(
     from: &Client,
     shards: &[Client],
@@ -154,7 +155,8 @@ fn uplink_to_many_members_keeps_its_throughput() {
     }
 }
 
-/// Overloads member 0's uplink threefold with uploads to all others. Returns the results of the second half.
+/// Overloads member 0's uplink threefold with uploads to all others. Returns the results of the
+/// second half.
 fn overload_uplink(
     recipients: usize,
     size: usize,
@@ -337,7 +339,8 @@ fn pool_of_workers_loses_nothing_once_the_period_after_a_stall_is_over() {
     let (mut net, members) = cluster(2, 20, slow_handler);
     let (me, to) = (&members[0], members[1].id());
 
-    // The workers wait for 40 % of their timeout. Further callers overload the handler twice, for 5 s.
+    // The workers wait for 40 % of their timeout. Further callers overload the handler twice, for
+    // 5 s.
     let failures = net.run(async {
         let began = Instant::now();
         let worker = async |from: u32, until: u32| {
@@ -365,7 +368,8 @@ fn occasional_impatient_call_gets_no_requests_of_a_pool_shed() {
     let (mut net, members) = cluster(2, 20, slow_handler);
     let request = || members[0].request(members[1].id(), "").timeout(TIMEOUT);
 
-    // The workers wait for 40 % of their timeout. Other calls are dropped or shed before their turn.
+    // The workers wait for 40 % of their timeout. Other calls are dropped or shed before their
+    // turn.
     let workers = join_all((0..16).map(async |_| {
         for _ in 0..40 {
             request().await.expect("the handler is not overloaded");

@@ -113,7 +113,8 @@ impl Cluster {
         })
     }
 
-    /// Returns the bytes of the packets that member 0 has sent, and of those that its peers have received.
+    /// Returns the bytes of the packets that member 0 has sent, and of those that its peers have
+    /// received.
     fn traffic(&mut self) -> (f64, f64) {
         let mut counters = self.members.iter().map(|member| {
             self.net.run(member.diagnostics().sample()).expect("the member runs").node.transport
@@ -274,7 +275,8 @@ fn stream_on_a_lossy_path_does_not_delay_small_requests() {
     assert!(latency <= MILLISECOND * 130, "{latency:?}");
 }
 
-/// Asserts that nobody is reported down while the given pairs of members send through queues of 2 s.
+/// Asserts that nobody is reported down while the given pairs of members send through queues of
+/// 2 s.
 fn assert_nobody_is_down(path: Path, work: Work, pairs: &[(usize, usize)]) {
     let mut cluster = Cluster::start(Path { queue_ms: 2000, ..path }, 3);
     let mut subscriptions = Vec::from_iter(cluster.members.iter().map(Client::events));

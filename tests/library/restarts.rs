@@ -77,7 +77,8 @@ fn handlers(processed: Arc<Mutex<Vec<u64>>>, handling_time: Duration) -> Handler
     })
 }
 
-/// Sends the broadcasts over ten seconds, along with requests that keep the receiver's link in demand.
+/// Sends the broadcasts over ten seconds, along with requests that keep the receiver's link in
+/// demand.
 fn spawn_load(sender: &Client, receiver: &Client) {
     let author = sender.clone();
     tokio::spawn(async move {

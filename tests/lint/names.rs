@@ -1,4 +1,5 @@
-//! One name per type, so that a reader who meets a name in one crate's documentation knows it in all.
+//! One name per type, so that a reader who meets a name in one crate's documentation knows it in
+//! all.
 
 use ifrit_tests::{files, read};
 use std::collections::BTreeMap;

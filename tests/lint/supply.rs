@@ -93,7 +93,8 @@ fn default_features_link_no_database_or_metrics() {
     assert!(links("ifrit", "metrics", "prometheus-client"));
 }
 
-/// A crate that gains a feature in tests is compiled twice, and so is everything that depends on it.
+/// A crate that gains a feature in tests is compiled twice, and so is everything that depends on
+/// it.
 #[test]
 fn tests_reuse_the_build_of_the_binaries() {
     let for_binaries = cargo_tree(&["--workspace", "--edges", "no-dev"]);

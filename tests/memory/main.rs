@@ -1,5 +1,5 @@
-//! Measures the memory use of real members. This is a separate binary because the counting allocator
-//! is process-global.
+//! Measures the memory use of real members. This is a separate binary because the counting
+//! allocator is process-global.
 
 use futures_util::{FutureExt, future::join_all};
 use ifrit_core::params::ClusterSpec;
@@ -47,7 +47,8 @@ fn memory_does_not_grow_with_the_faults_of_a_peer() {
     assert!(late < early + 16 * 1024, "a member grew from {early} to {late} bytes");
 }
 
-/// Returns the memory of a member whose peer has crashed, left and been partitioned `rounds` times each.
+/// Returns the memory of a member whose peer has crashed, left and been partitioned `rounds` times
+/// each.
 fn memory_after(rounds: usize) -> usize {
     let mut net = Simulation::new(1);
     net.set_reordering(true);

@@ -1,6 +1,6 @@
-//! Bounded enumeration by replay: six members on one ring, two of them Byzantine, and every sequence
-//! of up to `DEPTH` moves, half the gossip time apart. Each run checks accuracy, completeness and the
-//! convergence of digests. `.ci/long` runs `DEPTH=3`; 4 takes about an hour.
+//! Bounded enumeration by replay: six members on one ring, two of them Byzantine, and every
+//! sequence of up to `DEPTH` moves, half the gossip time apart. Each run checks accuracy,
+//! completeness and the convergence of digests. `.ci/long` runs `DEPTH=3`; 4 takes about an hour.
 //!
 //! The ring is *distant*, *far*, *near*, *victim* and two more members. *far* and *near* are
 //! Byzantine. *distant* has no link to the victim, and its clock is 3 s ahead.
@@ -80,20 +80,23 @@ fn harmful(plans: &[String]) -> Vec<String> {
     plans.iter().filter(harms).cloned().collect()
 }
 
-/// Found by the attack search: after a crash loop, the only monitor had no link and was not allowed to dial.
+/// Found by the attack search: after a crash loop, the only monitor had no link and was not allowed
+/// to dial.
 #[test]
 fn r1_dial_backoff_does_not_delay_detection() {
     assert_harmless("570100000.00000000a0.d200000044");
 }
 
-/// Found by the attack search: the only monitor paused once, and kept the long timeouts of that moment.
+/// Found by the attack search: the only monitor paused once, and kept the long timeouts of that
+/// moment.
 #[test]
 fn r25_timeout_of_a_dial_falls_with_the_slowdown() {
     let plan = "131380001.d100000001.0202200003.k020000000.0210020102.l020000060";
     assert_harmless(plan);
 }
 
-/// Found by the attack search: a dial from before the last restart was still running, and prevented another.
+/// Found by the attack search: a dial from before the last restart was still running, and prevented
+/// another.
 #[test]
 fn r1_delayed_dial_does_not_extend_the_detection_bound() {
     assert_harmless("622904100.d500000002.c010000000.k000000000");

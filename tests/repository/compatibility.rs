@@ -1,5 +1,6 @@
-//! Checks the promises of docs/reference/compatibility.md against the files that each release wrote. The tests pass the time at
-//! which the files were written, so that their certificates never expire. `tests/fixtures/create` shows their history.
+//! Checks the promises of docs/reference/compatibility.md against the files that each release
+//! wrote. The tests pass the time at which the files were written, so that their certificates never
+//! expire. `tests/fixtures/create` shows their history.
 
 use ifrit_ca::{Ca, CertificateState};
 use ifrit_core::{MemberId, Mono, Now, Wall};

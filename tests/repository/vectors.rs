@@ -2,8 +2,8 @@
 //! output byte for byte. A difference means that the format has changed, which affects every member
 //! of a running cluster. Commit such a change only if it is intentional.
 //!
-//! `UPDATE=1 cargo test --test repository vectors::` regenerates the vectors. The `no_std` check also
-//! uses them.
+//! `UPDATE=1 cargo test --test repository vectors::` regenerates the vectors. The `no_std` check
+//! also uses them.
 
 use ifrit_core::{
     ClusterId, MemberId, Wall,

@@ -1,4 +1,5 @@
-//! Verifies a token's signature. This is a feature, because it links RSA and further elliptic curves.
+//! Verifies a token's signature. This is a feature, because it links RSA and further elliptic
+//! curves.
 
 use super::{TokenError, Trust};
 use jsonwebtoken::{
@@ -21,7 +22,8 @@ impl Trust {
         Ok(())
     }
 
-    /// Returns the claims if the issuer that they name has signed them. Keys in the header are ignored.
+    /// Returns the claims if the issuer that they name has signed them. Keys in the header are
+    /// ignored.
     pub(super) fn verify_signature(&self, token: &str) -> Result<Value, TokenError> {
         let unverified = insecure_decode::<Value>(token)
             .ok()

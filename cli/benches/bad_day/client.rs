@@ -1,7 +1,7 @@
 //! The outside client, which offers load and keeps the history.
 //!
-//! Like a load balancer, it sends each call to a random member that is ready and not draining. It never repeats a
-//! call, and never slows down.
+//! Like a load balancer, it sends each call to a random member that is ready and not draining. It
+//! never repeats a call, and never slows down.
 
 use crate::{
     deployment::{Deployment, MEMBERS, UPLINK},
@@ -12,7 +12,8 @@ use ifrit_core::{Rng, RngSeed};
 use std::{collections::BTreeSet, time::Duration};
 
 const VALUE_BYTES: usize = 4096;
-/// Calls per second that the uplinks could carry without any overhead. One call in twelve is served by its gateway.
+/// Calls per second that the uplinks could carry without any overhead. One call in twelve is served
+/// by its gateway.
 pub(crate) const CAPACITY: u32 =
     (UPLINK as usize * MEMBERS * MEMBERS / (MEMBERS - 1) / VALUE_BYTES) as u32;
 

@@ -11,7 +11,8 @@ pub(crate) const THIRD_SITE: Range<usize> = 2 * SITE..MEMBERS;
 
 /// Round trip between two sites.
 pub(crate) const ROUND_TRIP: Duration = Duration::from_millis(40);
-/// Each host's uplink, in bytes per second. It is narrow so that two cores can overload twelve hosts.
+/// Each host's uplink, in bytes per second. It is narrow so that two cores can overload twelve
+/// hosts.
 pub(crate) const UPLINK: u64 = 125_000;
 
 /// Members renew their certificates every 60 to 80 s.

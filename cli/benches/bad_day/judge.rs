@@ -1,7 +1,8 @@
 //! Compares a history with what the documents promise.
 //!
-//! Every call must succeed, and no running member may be reported down, unless a fault explains it. A fault explains
-//! nothing that begins more than [`RECOVERY`] after its end, except that a crashed member's entries stay lost.
+//! Every call must succeed, and no running member may be reported down, unless a fault explains it.
+//! A fault explains nothing that begins more than [`RECOVERY`] after its end, except that a crashed
+//! member's entries stay lost.
 
 use crate::{
     client::CAPACITY,
@@ -104,7 +105,8 @@ fn explains(phase: &Phase, call: &Call, history: &History) -> bool {
     }
 }
 
-/// Checks that a fault has had the effect for which it is part of the day, and what must go on despite it.
+/// Checks that a fault has had the effect for which it is part of the day, and what must go on
+/// despite it.
 fn shortfall(phase: &Phase, history: &History) -> Option<String> {
     let lacks = |what: &str, is_wanted: fn(&Event) -> bool| {
         let is_seen = history.events_in(aftermath(phase)).any(is_wanted);

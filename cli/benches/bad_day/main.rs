@@ -50,7 +50,8 @@ use std::{
 /// Number of broken promises that are printed.
 const SHOWN_MAX: usize = 20;
 
-/// Runs the day in the simulator, checks that it fails there without the hand-over, and runs it with real processes.
+/// Runs the day in the simulator, checks that it fails there without the hand-over, and runs it
+/// with real processes.
 #[derive(Parser)]
 struct Args {
     #[command(subcommand)]
@@ -149,7 +150,8 @@ fn replay(out: &Path) -> Result<()> {
     command.args(["run", "--quiet", "--bin", "ifrit-sim", "--", "report", "--out"]);
     command.arg(out.join("replay.html"));
 
-    // The build script of `ring` watches these variables, so Cargo would rebuild most of the workspace.
+    // The build script of `ring` watches these variables, so Cargo would rebuild most of the
+    // workspace.
     for (name, _) in env::vars() {
         if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") {
             command.env_remove(name);

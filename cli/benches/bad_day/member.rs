@@ -64,7 +64,8 @@ impl From<Result<String, Error>> for Response {
     }
 }
 
-/// Serves the client until it asks the member to leave. `identity` loads the key with which a liar signs.
+/// Serves the client until it asks the member to leave. `identity` loads the key with which a liar
+/// signs.
 pub(crate) async fn serve(
     cache: Cache,
     mut inputs: Receiver<Input>,

@@ -1,6 +1,7 @@
 //! The real deployment: one process per member, each in a network namespace of its own.
 //!
-//! A member is this executable, which exchanges lines of JSON with the client on its standard input and output.
+//! A member is this executable, which exchanges lines of JSON with the client on its standard input
+//! and output.
 
 use crate::{
     cache::{Cache, Error},
@@ -142,7 +143,8 @@ impl Drop for Real {
     }
 }
 
-/// Runs a member as the tutorial's program does, but with a recording, and with concurrent commands.
+/// Runs a member as the tutorial's program does, but with a recording, and with concurrent
+/// commands.
 #[tokio::main]
 pub(crate) async fn run_member(dir: PathBuf, recording: PathBuf) -> Result<(), Error> {
     tracing_subscriber::fmt().with_ansi(false).with_writer(io::stderr).init();

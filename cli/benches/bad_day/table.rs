@@ -1,4 +1,5 @@
-//! Summarises a history with one row for each phase, which counts the calls that ended in it or in the calm after it.
+//! Summarises a history with one row for each phase, which counts the calls that ended in it or in
+//! the calm after it.
 
 use crate::{
     client::CAPACITY,

@@ -1,7 +1,8 @@
-//! Emulates the hosts' uplinks and the distance between sites, because not every kernel has `netem`.
+//! Emulates the hosts' uplinks and the distance between sites, because not every kernel has
+//! `netem`.
 //!
-//! Hosts route their packets for each other through the hub. The hub passes them to a TUN device, and
-//! this module writes them back to that device late, or not at all.
+//! Hosts route their packets for each other through the hub. The hub passes them to a TUN device,
+//! and this module writes them back to that device late, or not at all.
 
 use crate::{
     common::pause,

@@ -20,7 +20,8 @@ pub(crate) struct Proxy {
 }
 
 impl Proxy {
-    /// Starts Traefik and HAProxy, which find the service through an agent's Consul API and DNS server.
+    /// Starts Traefik and HAProxy, which find the service through an agent's Consul API and DNS
+    /// server.
     pub(crate) fn start_both(world: &World, consul_port: u16, dns_port: u16) -> [Self; 2] {
         let programs =
             [("traefik", "--configFile", "traefik.yml"), ("haproxy", "-f", "haproxy.cfg")];

@@ -1,8 +1,9 @@
-//! Tests `cli/deploy/prometheus/alerts.yml`, as it is shipped, with a real Prometheus: `cargo bench --bench
-//! soak -- --alerts`, as root with Prometheus and libfaketime. Takes about ten minutes.
+//! Tests `cli/deploy/prometheus/alerts.yml`, as it is shipped, with a real Prometheus:
+//! `cargo bench --bench soak -- --alerts`, as root with Prometheus and libfaketime. Takes about ten
+//! minutes.
 //!
-//! Each [`Incident`] gets a site of its own. Its alert must fire and name the victim, and all alerts must clear
-//! once it has ended. In a rolling restart, no alert may fire.
+//! Each [`Incident`] gets a site of its own. Its alert must fire and name the victim, and all
+//! alerts must clear once it has ended. In a rolling restart, no alert may fire.
 
 use crate::{
     child::Child,
@@ -321,7 +322,8 @@ impl Site {
             .collect()
     }
 
-    /// Sustains an incident until the firing alerts satisfy `condition`. Returns those alerts, also at a timeout.
+    /// Sustains an incident until the firing alerts satisfy `condition`. Returns those alerts, also
+    /// at a timeout.
     fn watch(
         &self,
         incident: Option<Incident>,

@@ -1,10 +1,10 @@
-//! Faults of the environment, and the way back: `cargo bench --bench soak -- --environment`, as root with
-//! dnsmasq and libfaketime.
+//! Faults of the environment, and the way back: `cargo bench --bench soak -- --environment`, as
+//! root with dnsmasq and libfaketime.
 //!
-//! Each [`Fault`] gets a site of its own, and strikes twice: while its victim runs, and across a restart of its
-//! victim. A process that exits is started again, as systemd does, unless its exit code is 2. Within
-//! [`RECOVERY`] of the fault's end, everything in [`Site::observe`] must be as before, and the CA must have
-//! enrolled and revoked a member.
+//! Each [`Fault`] gets a site of its own, and strikes twice: while its victim runs, and across a
+//! restart of its victim. A process that exits is started again, as systemd does, unless its exit
+//! code is 2. Within [`RECOVERY`] of the fault's end, everything in [`Site::observe`] must be as
+//! before, and the CA must have enrolled and revoked a member.
 
 use crate::{
     common::{Agent, Process, World, ifrit, pause},
@@ -37,7 +37,8 @@ const LONG_DURATION: Duration = Duration::from_secs(55);
 const SITES: usize = 6;
 
 const CA_ADDRESS: &str = "ca.test:8300";
-/// The first two agents enrol with tokens, and the third with an invite. The next host is for newcomers.
+/// The first two agents enrol with tokens, and the third with an invite. The next host is for
+/// newcomers.
 const AGENTS: usize = 3;
 const WORKLOADS: usize = 2;
 
@@ -295,8 +296,8 @@ impl Site {
         Ok(())
     }
 
-    /// Returns each agent's readiness, its view of the agents and their addresses, its lookup of their service,
-    /// and whether its saved certificate is valid.
+    /// Returns each agent's readiness, its view of the agents and their addresses, its lookup of
+    /// their service, and whether its saved certificate is valid.
     fn observe(&self) -> Vec<String> {
         let observe = |agent: &Agent| {
             if UnixStream::connect(agent.dir.join("control.sock")).is_err() {
@@ -464,8 +465,8 @@ impl Site {
             (Victim::Agent, Fault::DiskFull) => return self.disks[0].set_full(is_on),
             (Victim::Ca, Fault::DiskFull) => return self.disks[1].set_full(is_on),
             (_, Fault::DiskReadOnly) => {
-                // Only the file system becomes read-only, as after an I/O error. A process on a host
-                // has its own copy of the mount, whose flag would outlast the fault.
+                // Only the file system becomes read-only, as after an I/O error. A process on a
+                // host has its own copy of the mount, whose flag would outlast the fault.
                 let mode = pick("ro", "rw");
                 let script =
                     format!("mount -o remount,{mode} {dir}; mount -o remount,bind,rw {dir}");

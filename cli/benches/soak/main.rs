@@ -1,17 +1,18 @@
-//! A soak test with real agents on separate hosts, two overlapping faults per minute, an attacker, and
-//! continuous pings, requests, broadcasts and lookups over HTTP and DNS. Run as root: `cargo bench
-//! --bench soak -- --agents 30 --for 3d --seed 1`
+//! A soak test with real agents on separate hosts, two overlapping faults per minute, an attacker,
+//! and continuous pings, requests, broadcasts and lookups over HTTP and DNS. Run as root:
+//! `cargo bench --bench soak -- --agents 30 --for 3d --seed 1`
 //!
-//! Each agent has a supervisor and a CPU limit, offers a service with an HTTP check, and renews its certificate every
-//! 20 minutes. Each round of faults has every [`Fault`] once, in random order, each while another agent
-//! suffers an [`Overlap`].
+//! Each agent has a supervisor and a CPU limit, offers a service with an HTTP check, and renews its
+//! certificate every 20 minutes. Each round of faults has every [`Fault`] once, in random order,
+//! each while another agent suffers an [`Overlap`].
 //!
 //! Failures are printed as they occur and again at the end. A broadcast that a running agent misses
 //! counts as a failure. One status line per minute shows the fault and the affected agent, the time
 //! until all agents saw all members live again, the number of completed rounds of load, and the
 //! median [`STATS`] across agents. The end shows how they changed for each of the [`SUBJECTS`].
 //!
-//! `--environment` instead injects faults of the [`environment`], and `--alerts` tests the [`alerts`].
+//! `--environment` instead injects faults of the [`environment`], and `--alerts` tests the
+//! [`alerts`].
 
 #[path = "../accuser/mod.rs"]
 mod accuser;
@@ -95,13 +96,15 @@ struct Args {
     /// Seed for choosing faults and the affected agents.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// First restart agents until the in-memory logs of the oldest agent are full, so that any later growth is a leak.
+    /// First restart agents until the in-memory logs of the oldest agent are full, so that any
+    /// later growth is a leak.
     #[arg(long)]
     fill_logs: bool,
     /// Inject faults of the environment instead: all, or those whose name contains this text.
     #[arg(long, value_name = "FAULT", num_args = 0..=1, default_missing_value = "")]
     environment: Option<String>,
-    /// Test the Prometheus alerts instead: in all incidents, or in those whose name contains one of these texts.
+    /// Test the Prometheus alerts instead: in all incidents, or in those whose name contains one of
+    /// these texts.
     #[arg(long, value_name = "INCIDENTS", num_args = 0..=1, default_missing_value = "")]
     alerts: Option<String>,
     /// Passed by `cargo bench`.
@@ -320,7 +323,8 @@ impl Soak {
         soak
     }
 
-    /// Kills and restarts the other agents until the history of [`OLDEST`] is full. Its log of events fills sooner.
+    /// Kills and restarts the other agents until the history of [`OLDEST`] is full. Its log of
+    /// events fills sooner.
     fn fill_logs(&mut self) {
         let mut previous = 0;
         loop {
@@ -438,7 +442,8 @@ impl Soak {
         self.withdrawn = (overlap != Overlap::Loss).then_some(agent);
     }
 
-    /// Waits until all agents have noticed the fault, including one that has just returned, and ends it.
+    /// Waits until all agents have noticed the fault, including one that has just returned, and
+    /// ends it.
     fn end_overlap(&mut self, overlap: Overlap, agent: usize) {
         self.recover();
         match overlap {
@@ -565,7 +570,8 @@ impl Soak {
         Ok(String::from_utf8_lossy(&output.stdout).lines().map(id).collect())
     }
 
-    /// Checks that `agent` lists no instance of `absent`, and all others except possibly those of `out`.
+    /// Checks that `agent` lists no instance of `absent`, and all others except possibly those of
+    /// `out`.
     fn check_lookups(&mut self, agent: usize, out: &[usize], absent: &[usize]) {
         let (required, allowed) = (self.ids(out), self.ids(absent));
         for (kind, result) in
@@ -616,8 +622,8 @@ impl Soak {
         }
     }
 
-    /// Waits until all agents see all members live and all instances passing. During an [`Overlap`],
-    /// they must instead not list its instance.
+    /// Waits until all agents see all members live and all instances passing. During an
+    /// [`Overlap`], they must instead not list its instance.
     fn recover(&mut self) -> Duration {
         let (began, out) = (Instant::now(), self.affected(&[]));
         let (passing, ignored) = (self.ids(&out), &self.ids(&[]) - &self.ids(&out));
@@ -682,7 +688,8 @@ impl Soak {
         }
     }
 
-    /// Checks that the attacker is still running, and that its accusations have reached their victims.
+    /// Checks that the attacker is still running, and that its accusations have reached their
+    /// victims.
     fn check_attack(&mut self) {
         let (id, process) = &mut self.attacker;
         let is_accusation =

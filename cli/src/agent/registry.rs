@@ -193,7 +193,8 @@ impl State {
         }
     }
 
-    /// Returns the contents of the file. An outcome is included only if the agent may use it after a restart.
+    /// Returns the contents of the file. An outcome is included only if the agent may use it after
+    /// a restart.
     fn to_saved(&self) -> Saved {
         let instance = |Entry { own, .. }: &Entry| Own {
             outcome: own.valid_until.and_then(|_| own.outcome.clone()),
@@ -322,7 +323,8 @@ impl Registry {
             }
         }
 
-        // An abandoned port could otherwise pass later, and lookups would return it as the newest instance.
+        // An abandoned port could otherwise pass later, and lookups would return it as the newest
+        // instance.
         while let Some(index) = state.entries.iter().position(Entry::is_abandoned) {
             self.remove(&mut state, index).await?;
         }

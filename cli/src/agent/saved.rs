@@ -106,8 +106,8 @@ impl Saved {
             }
         }
 
-        // The settings may have changed, so a configured instance is resumed only if it is still in lookups. The
-        // others wait until the settings are applied.
+        // The settings may have changed, so a configured instance is resumed only if it is still in
+        // lookups. The others wait until the settings are applied.
         saved.instances.retain(|own| !own.is_configured || own.valid_until.is_some());
         saved
     }
@@ -134,7 +134,8 @@ impl Saved {
         self.instances.iter().filter(|own| own.is_passing() == Some(true)).map(Own::key)
     }
 
-    /// Discards the results, here and in the file. The file is only renamed, which also works on a full disk.
+    /// Discards the results, here and in the file. The file is only renamed, which also works on a
+    /// full disk.
     pub(super) async fn discard_results(&mut self, dir: &Path) -> io::Result<()> {
         let (from, to) = (dir.join(FILE), dir.join(OUTDATED_FILE));
         spawn_blocking(|| fs::rename(from, to)).await??;
@@ -150,7 +151,8 @@ fn boot_id() -> Option<String> {
     fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()
 }
 
-/// Reads a clock that keeps running while the agent restarts, and that a step of the wall clock does not affect.
+/// Reads a clock that keeps running while the agent restarts, and that a step of the wall clock
+/// does not affect.
 #[cfg(target_os = "linux")]
 pub(super) fn host_time() -> Duration {
     let since_boot = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);

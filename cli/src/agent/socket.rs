@@ -1,4 +1,5 @@
-//! A private Unix socket that is created again if its file is removed, for example by a clean-up job.
+//! A private Unix socket that is created again if its file is removed, for example by a clean-up
+//! job.
 
 use crate::{
     http::server::Listener,

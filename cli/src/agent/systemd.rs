@@ -18,8 +18,9 @@ use tokio::{
 
 /// Interval between status updates, unless the watchdog requires a shorter one.
 const STATUS_INTERVAL: Duration = Duration::from_secs(5);
-/// Time after which the start is reported as complete, even though the agent still waits for the CA, the clock or
-/// its peers. Without it, the host's boot and `systemctl restart` would wait for them too. The status says why.
+/// Time after which the start is reported as complete, even though the agent still waits for the
+/// CA, the clock or its peers. Without it, the host's boot and `systemctl restart` would wait for
+/// them too. The status says why.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Stage last reported to systemd. Locked while sending, so that the last notification matches the

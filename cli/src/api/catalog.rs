@@ -82,9 +82,9 @@ pub(crate) struct Feed(watch::Sender<Catalog>);
 impl Feed {
     /// Publishes every catalog until the member stops.
     ///
-    /// `providers` are the members that had passing instances before this agent restarted. They may be restarting
-    /// too, so the first usable catalog is held back until it has instances of all of them. They get one `patience`
-    /// to start, and another to rejoin.
+    /// `providers` are the members that had passing instances before this agent restarted. They may
+    /// be restarting too, so the first usable catalog is held back until it has instances of all of
+    /// them. They get one `patience` to start, and another to rejoin.
     pub(crate) async fn run(
         self,
         mut watch: ServiceWatch,

@@ -9,7 +9,8 @@ use tokio::sync::watch;
 /// A bounded log shared by all subscribers, so a slow one holds no events of its own.
 #[derive(Clone)]
 pub(crate) struct EventLog {
-    /// A random prefix that distinguishes this process's event ids from those of the agent's earlier generations.
+    /// A random prefix that distinguishes this process's event ids from those of the agent's
+    /// earlier generations.
     id_prefix: Arc<str>,
     capacity: usize,
     ring: watch::Sender<Ring>,

@@ -36,7 +36,8 @@ pub(crate) struct ExplainArgs {
     pub(crate) agent: RunningAgent,
     /// The member's name, id or id prefix.
     pub(crate) member: String,
-    /// Also print the epoch, the rings, the monitors, each signed accusation and all remembered events.
+    /// Also print the epoch, the rings, the monitors, each signed accusation and all remembered
+    /// events.
     #[arg(long, short)]
     pub(crate) verbose: bool,
 }

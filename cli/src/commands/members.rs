@@ -42,7 +42,8 @@ forwards probes. In a large cluster, an agent is in contact with few members: us
 pub(crate) struct MembersArgs {
     #[command(flatten)]
     pub(crate) agent: RunningAgent,
-    /// Also print the members that have been gone for longer than the agent's --hide-after. --state implies this.
+    /// Also print the members that have been gone for longer than the agent's --hide-after. --state
+    /// implies this.
     #[arg(long)]
     pub(crate) all: bool,
     /// Print full member ids.

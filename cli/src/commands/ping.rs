@@ -26,8 +26,8 @@ The exit code is 1 if no reply is received.")]
 pub(crate) struct PingArgs {
     #[command(flatten)]
     pub(crate) agent: RunningAgent,
-    /// The member's id, an id prefix, the name in its certificate, or declared:NAME for a name that it has only
-    /// declared.
+    /// The member's id, an id prefix, the name in its certificate, or declared:NAME for a name that
+    /// it has only declared.
     pub(crate) member: String,
     /// Number of pings to send.
     #[arg(long, value_name = "COUNT", default_value_t = 4,

@@ -34,8 +34,8 @@ pub(crate) struct PlanArgs {
     /// Fraction of members that may be Byzantine, below 0.5.
     #[arg(long, value_name = "SHARE", default_value = "0.10", value_parser = parse_fraction)]
     pub(crate) byzantine: Ppm,
-    /// Accepted risk: the probability that some member has so many Byzantine monitors that they can delay the
-    /// detection of its crash.
+    /// Accepted risk: the probability that some member has so many Byzantine monitors that they can
+    /// delay the detection of its crash.
     #[arg(long, value_name = "SHARE", default_value = "1e-6", value_parser = parse_fraction)]
     pub(crate) epsilon: Ppm,
     /// Kind of network. Together with the patience, it determines all timeouts.
@@ -45,9 +45,9 @@ pub(crate) struct PlanArgs {
     /// preset, 2s for lan]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) patience: Option<Duration>,
-    /// Value rate, which limits how often members can change the key-value pairs that they publish. It is the most
-    /// traffic, in bytes per second, that all tolerated attackers together can cause at each member with such
-    /// changes. From 2000 to 1000000.
+    /// Value rate, which limits how often members can change the key-value pairs that they publish.
+    /// It is the most traffic, in bytes per second, that all tolerated attackers together can cause
+    /// at each member with such changes. From 2000 to 1000000.
     #[arg(long, value_name = "BYTES", default_value_t = ClusterSpec::default().values_rate)]
     pub(crate) values_rate: u32,
 }
@@ -58,8 +58,9 @@ pub(crate) struct PlanArgs {
 const PING_BYTES: f64 = 150.0;
 /// Combined size of a probe and its answer, including IPv4 and UDP headers.
 const AUDIT_BYTES: f64 = 366.0;
-/// Memory per known member, excluding the per-ring cost. Measured with `cargo bench
-/// --bench member 10000 memory rings=COUNT`: 997, 1124, 1300 and 1632 B for 3, 23, 51 and 101 rings.
+/// Memory per known member, excluding the per-ring cost. Measured with
+/// `cargo bench --bench member 10000 memory rings=COUNT`: 997, 1124, 1300 and 1632 B for 3, 23, 51
+/// and 101 rings.
 const MEMBER_BYTES: f64 = 975.0;
 /// Additional memory per known member and ring, measured like [`MEMBER_BYTES`].
 const RING_BYTES: f64 = 6.5;
@@ -144,14 +145,15 @@ impl Plan {
         (f64::from(self.members) * f64::from(self.cluster.byzantine_ppm) / 1e6).floor().max(1.0)
     }
 
-    /// Returns the sustained interval between small changes to one member's values. A correct member
-    /// uses half of its share of the budget (R29).
+    /// Returns the sustained interval between small changes to one member's values. A correct
+    /// member uses half of its share of the budget (R29).
     fn value_change_interval(&self) -> Duration {
         let share = f64::from(self.cluster.values_rate) / self.value_shares();
         Duration::from_millis((1e3 * SMALL_CHANGE_BYTES / (share / 2.0)).round() as u64)
     }
 
-    /// Returns the bytes per second that reach each member if all members exhaust their value budgets.
+    /// Returns the bytes per second that reach each member if all members exhaust their value
+    /// budgets.
     fn value_bytes_max(&self) -> f64 {
         let attackers = self.value_shares();
         let share = f64::from(self.cluster.values_rate) / attackers;

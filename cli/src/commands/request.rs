@@ -21,8 +21,8 @@ check only the connection, use `ifrit ping`.")]
 pub(crate) struct RequestArgs {
     #[command(flatten)]
     pub(crate) agent: RunningAgent,
-    /// The member's id, an id prefix, the name in its certificate, or declared:NAME for a name that it has only
-    /// declared.
+    /// The member's id, an id prefix, the name in its certificate, or declared:NAME for a name that
+    /// it has only declared.
     pub(crate) member: String,
     /// The request body.
     pub(crate) text: String,

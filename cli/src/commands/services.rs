@@ -96,7 +96,8 @@ fn table_row(row: &InstanceRow, about: &AboutRow, own: &[LocalService]) -> ([Str
     (cells, style)
 }
 
-/// Describes this agent's instances that lookups omit, because they return another port of the same service.
+/// Describes this agent's instances that lookups omit, because they return another port of the same
+/// service.
 fn describe_unlisted(rows: &[InstanceRow], about: &AboutRow, own: &[LocalService]) -> String {
     let mut text = String::new();
     for LocalService { name, registration, health, output, .. } in own {

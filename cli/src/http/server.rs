@@ -224,7 +224,8 @@ async fn converse(
         request.extensions_mut().insert(connection.clone());
         let allowed = hosts.map_or(Ok(()), |hosts| hosts.check(&request));
 
-        // A stalled body must not protect the connection. A handler drops the body once it has read it.
+        // A stalled body must not protect the connection. A handler drops the body once it has read
+        // it.
         let (reading, read) = oneshot::channel::<Infallible>();
         let reading = (!request.body().is_end_stream()).then_some(reading);
         let request = request.map(|body| with_guard(body, reading));
@@ -260,8 +261,8 @@ async fn converse(
         () = connection.evicted() => {
             tracing::debug!("evicting a connection");
             serving.as_mut().graceful_shutdown();
-            // If requests are protected, an evicted connection is idle or stalled. It gets no grace,
-            // because it could begin a request that the timeout would then cancel.
+            // If requests are protected, an evicted connection is idle or stalled. It gets no
+            // grace, because it could begin a request that the timeout would then cancel.
             if !policy.protects_requests {
                 _ = timeout(EVICTION_GRACE, serving).await;
             }

@@ -53,7 +53,8 @@ pub(crate) async fn connect(
     Ok(connector.connect(name.to_owned().try_into()?, stream).await?)
 }
 
-/// Implements `tls_skip_verify`. A signature by an arbitrary key proves nothing, so none is checked.
+/// Implements `tls_skip_verify`. A signature by an arbitrary key proves nothing, so none is
+/// checked.
 #[derive(Debug)]
 struct AnyCertificate;
 

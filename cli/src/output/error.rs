@@ -2,7 +2,8 @@
 
 use std::{fmt, io};
 
-/// Invalid input, which a retry cannot fix. Maps to exit code 2; all other errors map to exit code 1.
+/// Invalid input, which a retry cannot fix. Maps to exit code 2; all other errors map to exit
+/// code 1.
 #[derive(Debug)]
 pub(crate) struct BadInput(String);
 

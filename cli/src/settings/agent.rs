@@ -53,7 +53,8 @@ pub(crate) struct AgentSettings {
     /// ca serve` had ever run. The agent saves the address.
     #[arg(long, value_name = "HOST:PORT", help_heading = "Identity")]
     pub(crate) ca: Option<HostPort>,
-    /// File with a token from the platform, such as a Kubernetes service account's, used instead of an invite
+    /// File with a token from the platform, such as a Kubernetes service account's, used instead of
+    /// an invite
     ///
     /// Requires --ca and --fingerprint. The file is read again for every renewal.
     #[arg(long, value_name = "FILE", help_heading = "Identity")]
@@ -73,7 +74,8 @@ pub(crate) struct AgentSettings {
 
     /// UDP address to listen on; port 0 selects a free port
     ///
-    /// `[::]` uses both IPv4 and IPv6. It is the default on a host without a default route for IPv4.
+    /// `[::]` uses both IPv4 and IPv6. It is the default on a host without a default route for
+    /// IPv4.
     #[arg(long, value_name = "ADDR:PORT", help_heading = "Network",
         default_value_t = SocketAddr::from((Ipv4Addr::UNSPECIFIED, DEFAULT_PORT)), value_parser = ip_port)]
     pub(crate) listen: SocketAddr,
@@ -87,15 +89,15 @@ pub(crate) struct AgentSettings {
     /// Address of a seed member to contact, in addition to those provided by the CA; can be
     /// repeated
     ///
-    /// Each seed is resolved and dialled again until it is a live member. An agent whose only seed is
-    /// its own address starts a cluster by itself. The port defaults to 8301.
+    /// Each seed is resolved and dialled again until it is a live member. An agent whose only seed
+    /// is its own address starts a cluster by itself. The port defaults to 8301.
     #[arg(long, value_name = "HOST[:PORT]", value_delimiter = ',', help_heading = "Network")]
     pub(crate) seed_addr: Vec<SeedAddr>,
 
     /// Name that the member declares for itself, such as web-1
     ///
-    /// Any member can declare any name, so only the id identifies a member, and tools show a declared name in
-    /// quotes. For a name that the CA attests, use `ifrit ca invite --name`.
+    /// Any member can declare any name, so only the id identifies a member, and tools show a
+    /// declared name in quotes. For a name that the CA attests, use `ifrit ca invite --name`.
     ///
     /// May contain ASCII letters, digits, `-`, `_` and `.`, and must not start with `m-`.
     #[arg(long, help_heading = "Metadata")]
@@ -109,8 +111,8 @@ pub(crate) struct AgentSettings {
     /// Service to offer, with a TCP check, or an HTTP check if there is a path; can be repeated
     ///
     /// The certificate must have a role of the same name. In the config file, a `[[service]]` table
-    /// has `name`, `port`, and optionally `address`, `tags` and `check`, such as `{ http = "/health" }`,
-    /// `{ tcp = 8080 }` or `{ ttl = "10s" }`.
+    /// has `name`, `port`, and optionally `address`, `tags` and `check`, such as
+    /// `{ http = "/health" }`, `{ tcp = 8080 }` or `{ ttl = "10s" }`.
     #[arg(long, value_name = "NAME:PORT[/PATH]", value_delimiter = ',', help_heading = "Services")]
     pub(crate) service: Vec<ServiceSetting>,
     /// Answer DNS queries for NAME.service.ifrit over UDP and TCP; a bare port binds to loopback
@@ -123,8 +125,9 @@ pub(crate) struct AgentSettings {
     pub(crate) dns_domain: Option<Domain>,
     /// Maximum number of A or AAAA records in an answer, chosen at random; by default all
     ///
-    /// Set it to 1 if clients resolve names with glibc, which sorts the addresses and so sends all traffic to one
-    /// instance. Clients that balance over the whole list, such as gRPC, need all. SRV answers are not limited.
+    /// Set it to 1 if clients resolve names with glibc, which sorts the addresses and so sends all
+    /// traffic to one instance. Clients that balance over the whole list, such as gRPC, need all.
+    /// SRV answers are not limited.
     #[arg(long, value_name = "COUNT", help_heading = "Services")]
     pub(crate) dns_address_limit: Option<NonZeroU16>,
     /// Data centre name in Consul's API and in names such as NAME.service.dc1.ifrit
@@ -190,7 +193,8 @@ pub(crate) struct AgentSettings {
     /// Serve a read-only web page on this loopback port; `ifrit web` prints its URL
     #[arg(long, value_name = "PORT", help_heading = "Monitoring")]
     pub(crate) web: Option<Endpoint>,
-    /// Time after which a member that is down or gone is omitted from listings, counts and service lookups
+    /// Time after which a member that is down or gone is omitted from listings, counts and service
+    /// lookups
     #[arg(long, value_name = "TIME", default_value = "1h", help_heading = "Monitoring")]
     pub(crate) hide_after: Span,
     /// Log level: error, warn, info, debug or trace, optionally per module, as in
@@ -202,18 +206,19 @@ pub(crate) struct AgentSettings {
     pub(crate) log_format: LogFormat,
     /// Record all input to a file, for `ifrit-sim replay`
     ///
-    /// Recordings from before a restart become FILE.1, FILE.2 and so on, up to 1 GiB in total. If the disk is full
-    /// or too slow, recording stops and the agent keeps running.
+    /// Recordings from before a restart become FILE.1, FILE.2 and so on, up to 1 GiB in total. If
+    /// the disk is full or too slow, recording stops and the agent keeps running.
     ///
-    /// Keep a recording secret. It has no private key, but contains the payloads of one-way messages. Whoever holds
-    /// it can hide a crash from this agent until the recorded process exits, and can join an open cluster.
+    /// Keep a recording secret. It has no private key, but contains the payloads of one-way
+    /// messages. Whoever holds it can hide a crash from this agent until the recorded process
+    /// exits, and can join an open cluster.
     #[arg(long, value_name = "FILE", help_heading = "Monitoring")]
     pub(crate) record: Option<PathBuf>,
 
     /// Leave the cluster when stopped by Ctrl-C or SIGTERM
     ///
-    /// If false, these signals mean a restart in place, like SIGUSR2, and a host that does not return is
-    /// reported down.
+    /// If false, these signals mean a restart in place, like SIGUSR2, and a host that does not
+    /// return is reported down.
     #[arg(long, value_name = "true|false", help_heading = "Behaviour", default_value_t = true,
         action = ArgAction::Set, num_args = 0..=1, require_equals = true,
         default_missing_value = "true", hide_possible_values = true)]

@@ -48,7 +48,8 @@ pub(crate) struct CaSettings {
     /// Serve /metrics and /healthz over HTTP; a port alone means 127.0.0.1:PORT
     #[arg(long, value_name = "[ADDR:]PORT")]
     pub(crate) metrics: Option<Endpoint>,
-    /// Host name by which the address of --metrics is reached, in addition to IP addresses and localhost
+    /// Host name by which the address of --metrics is reached, in addition to IP addresses and
+    /// localhost
     #[arg(long, value_name = "NAME")]
     pub(crate) allowed_host: Vec<HostName>,
     /// Log level: error, warn, info, debug or trace, optionally per module, as in

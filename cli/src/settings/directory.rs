@@ -53,8 +53,8 @@ pub(crate) fn check_no_ca(dir: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Fails if `dir` has the root of an unsupported version. Unlike the database, the root can be read while
-/// that version's CA is still running.
+/// Fails if `dir` has the root of an unsupported version. Unlike the database, the root can be read
+/// while that version's CA is still running.
 pub(crate) fn check_root_version(dir: &Path) -> anyhow::Result<()> {
     match load_root(&dir.join(ROOT_FILE)) {
         Err(IdentityError::Certificate(

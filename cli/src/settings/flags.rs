@@ -19,8 +19,8 @@ pub(crate) trait Settings:
 
     fn directory(&self) -> Option<&Path>;
 
-    /// Checks everything that would stop the command however often it is started. Startup, reloads and
-    /// `config show` all call this, so a file that passes one of them passes the others.
+    /// Checks everything that would stop the command however often it is started. Startup, reloads
+    /// and `config show` all call this, so a file that passes one of them passes the others.
     fn validate(&self) -> anyhow::Result<()>;
 
     /// Returns the directory, which is always set once the process has started.

@@ -17,8 +17,8 @@ use utoipa::ToSchema;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Default timeout of a check.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// Default failure threshold, as in Kubernetes and HAProxy. With one, a short fault of a shared database
-/// would remove every instance.
+/// Default failure threshold, as in Kubernetes and HAProxy. With one, a short fault of a shared
+/// database would remove every instance.
 const FAILURES: u8 = 3;
 /// Valid intervals, timeouts and TTLs. A shorter interval would be a busy loop.
 const DURATIONS: RangeInclusive<Duration> = Duration::from_millis(50)..=Duration::from_secs(86_400);
@@ -30,7 +30,8 @@ pub(crate) struct Registration {
     /// The port at which the service listens. With the name, it identifies the instance.
     #[schema(minimum = 1, maximum = 65535)]
     pub(crate) port: u16,
-    /// One of the agent's advertised IP addresses, or a list with one per family; by default the first.
+    /// One of the agent's advertised IP addresses, or a list with one per family; by default the
+    /// first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) address: Option<Address>,
     /// Words of letters, digits, `-`, `_` and `.`. Other tags require the role `routes`.
@@ -55,7 +56,8 @@ pub(crate) enum Address {
     Several(Vec<IpAddr>),
 }
 
-/// A health check, with exactly one of `http`, `tcp` and `ttl`. Durations have a unit, as in `500ms`.
+/// A health check, with exactly one of `http`, `tcp` and `ttl`. Durations have a unit, as in
+/// `500ms`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Check {
@@ -64,7 +66,8 @@ pub(crate) struct Check {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(example = "/health")]
     http: Option<String>,
-    /// Passes if a connection is accepted. A port on the instance's address, or `HOST:PORT` on this host.
+    /// Passes if a connection is accepted. A port on the instance's address, or `HOST:PORT` on this
+    /// host.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "port_or_text")]
     #[schema(schema_with = port_or_text_schema)]
     tcp: Option<String>,
@@ -77,8 +80,8 @@ pub(crate) struct Check {
     /// Timeout of an HTTP or TCP check; 2s by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     timeout: Option<Span>,
-    /// Consecutive failures that make a passing instance critical; 3 by default. A refused connection
-    /// counts at once.
+    /// Consecutive failures that make a passing instance critical; 3 by default. A refused
+    /// connection counts at once.
     #[serde(default, skip_serializing_if = "Option::is_none", alias = "failures_before_critical")]
     #[schema(value_type = Option<u8>, minimum = 1, maximum = 255)]
     failures: Option<NonZeroU8>,

@@ -4,7 +4,8 @@ use super::{Process, World, free_port, http, wait_for};
 use serde_json::{Value, json};
 use std::process::Command;
 
-/// Returns the settings of an agent. The server listens on the port `seed`, through which the others join.
+/// Returns the settings of an agent. The server listens on the port `seed`, through which the
+/// others join.
 pub(crate) fn config(world: &World, name: &str, seed: u16, is_server: bool) -> Value {
     json!({
         "node_name": name, "data_dir": world.path(&format!("consul-{name}")),

@@ -199,7 +199,8 @@ pub(crate) fn ifrit() -> Command {
     Command::new(binary.unwrap_or_else(|| env!("CARGO_BIN_EXE_ifrit").into()))
 }
 
-/// Returns a page of `docs/`. It is read at run time, because the published crate does not contain it.
+/// Returns a page of `docs/`. It is read at run time, because the published crate does not contain
+/// it.
 pub(crate) fn document(name: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(name);
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
@@ -502,8 +503,8 @@ pub(crate) fn free_port() -> u16 {
 
 /// Returns `true` if both TCP and UDP refuse traffic to `port`.
 ///
-/// This must not bind the port. A child process that another test spawns meanwhile would inherit the socket, and
-/// keep the port in use until its `exec`.
+/// This must not bind the port. A child process that another test spawns meanwhile would inherit
+/// the socket, and keep the port in use until its `exec`.
 fn is_unused(port: u16) -> bool {
     let addr = (Ipv4Addr::LOCALHOST, port);
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();

@@ -1,5 +1,6 @@
 //! Tests with incorrect wall clocks, using libfaketime (Debian package `libfaketime`). The
-//! monotonic clock is unaffected, as on a real machine. The simulator covers the rest, in the scenarios `ca-…`.
+//! monotonic clock is unaffected, as on a real machine. The simulator covers the rest, in the
+//! scenarios `ca-…`.
 
 use super::site::Site;
 use crate::common::{Ca, World, ifrit};

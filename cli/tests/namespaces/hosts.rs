@@ -232,8 +232,8 @@ impl Lab {
             .unwrap_or_else(|error| panic!("host {host}: {error}"));
     }
 
-    /// Applies one nftables rule to all of a host's incoming packets, in addition to its [`Faults`].
-    /// Replaces the previous rule.
+    /// Applies one nftables rule to all of a host's incoming packets, in addition to its
+    /// [`Faults`]. Replaces the previous rule.
     pub(crate) fn filter(&self, host: usize, rule: &str) {
         let rules = format!(
             "table inet extra {{ }}

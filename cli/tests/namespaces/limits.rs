@@ -71,8 +71,8 @@ fn agent_survives_file_descriptor_exhaustion() {
     assert!(log.lines().count() < 20, "{log}");
 }
 
-/// Sends QUIC packets of an unknown version from absent hosts of the subnet. Together, the replies exceed
-/// any send buffer.
+/// Sends QUIC packets of an unknown version from absent hosts of the subnet. Together, the replies
+/// exceed any send buffer.
 const SPOOFER: &str = r"
 import socket, time
 sockets = [socket.socket(type=socket.SOCK_DGRAM) for _ in range(40)]

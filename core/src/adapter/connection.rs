@@ -103,7 +103,8 @@ impl Connection {
         matches!(self.state, State::Candidate { .. })
     }
 
-    /// Returns `true` if the connection has just been offered to the peer, whose acceptance may be in flight.
+    /// Returns `true` if the connection has just been offered to the peer, whose acceptance may be
+    /// in flight.
     pub(super) fn expects_confirmation(&self, now: Mono, round_trip: Duration) -> bool {
         // A candidate writes nothing but its offer.
         self.is_candidate() && self.last_written.is_some_and(|at| now < at + round_trip)

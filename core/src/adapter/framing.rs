@@ -1,5 +1,5 @@
-//! The byte stream of one connection. Each record is a kind (`u8`), a length (`u32`, big-endian) and
-//! a payload. `docs/internals/wire.md` lists the kinds.
+//! The byte stream of one connection. Each record is a kind (`u8`), a length (`u32`, big-endian)
+//! and a payload. `docs/internals/wire.md` lists the kinds.
 
 use crate::{api::input::Lane, limits::FRAME_MAX};
 use alloc::{collections::VecDeque, vec::Vec};

@@ -1,15 +1,15 @@
 //! Runs the protocol over byte streams, such as TCP with TLS.
 //!
 //! [`StreamAdapter`] contains everything that is the same for all such transports: framing, the
-//! priority of lanes, back-pressure in both directions, timeouts, and the choice between connections
-//! that were dialled at the same time. You supply sockets, TLS and a clock.
+//! priority of lanes, back-pressure in both directions, timeouts, and the choice between
+//! connections that were dialled at the same time. You supply sockets, TLS and a clock.
 //!
 //! # The event loop
 //!
 //! 1. Pass in what has arrived: [`accept`], [`on_authenticated`], [`on_received`], [`on_closed`]
 //!    and [`on_packet`]. Read each connection for as long as [`wants_read`] is `true`.
-//! 2. Call [`wake`]. Only this step can report a member down. It follows step 1 so that no member is
-//!    reported down while its answer to a probe is waiting in a socket.
+//! 2. Call [`wake`]. Only this step can report a member down. It follows step 1 so that no member
+//!    is reported down while its answer to a probe is waiting in a socket.
 //! 3. Call [`poll`] and perform each [`StreamOutput`], until it returns [`StreamOutput::Wait`].
 //! 4. Sleep until that deadline, or until a socket is ready.
 //!
@@ -36,22 +36,25 @@
 //!
 //! # Sockets, TLS and state
 //!
-//! - Listen for TCP and UDP on the same [advertised address](crate::Config::addrs), and set `TCP_NODELAY`.
-//! - `ifrit_node::TlsConfigs` provides the rustls configurations, and describes how to follow a rotation of the root.
-//!   Pass the peer's first certificate to [`on_authenticated`] before any of its bytes.
-//! - `ifrit_driver::store::Store` loads the identity and saves the state. Each variant of [`Persist`]
-//!   corresponds to the variant of `ifrit_node::Save` with the same name. For tests without a CA, the
-//!   example `event_loop` of `ifrit-node` creates identities in memory.
+//! - Listen for TCP and UDP on the same [advertised address](crate::Config::addrs), and set
+//!   `TCP_NODELAY`.
+//! - `ifrit_node::TlsConfigs` provides the rustls configurations, and describes how to follow a
+//!   rotation of the root. Pass the peer's first certificate to [`on_authenticated`] before any of
+//!   its bytes.
+//! - `ifrit_driver::store::Store` loads the identity and saves the state. Each variant of
+//!   [`Persist`] corresponds to the variant of `ifrit_node::Save` with the same name. For tests
+//!   without a CA, the example `event_loop` of `ifrit-node` creates identities in memory.
 //! - A message can arrive before this member has joined, and before its sender is reported up.
 //!
-//! The example `tcp_transport` of `ifrit-driver` is a complete member, which also renews its certificate and leaves.
+//! The example `tcp_transport` of `ifrit-driver` is a complete member, which also renews its
+//! certificate and leaves.
 //!
 //! # Limitations
 //!
 //! - Both ends must use the adapter. It does not interoperate with the QUIC of `ifrit-node`.
-//! - All lanes share one stream, which causes head-of-line blocking: pings wait behind retransmissions,
-//!   and behind a frame that has met back-pressure. A late ping does not get a member reported down,
-//!   because probes travel over UDP.
+//! - All lanes share one stream, which causes head-of-line blocking: pings wait behind
+//!   retransmissions, and behind a frame that has met back-pressure. A late ping does not get a
+//!   member reported down, because probes travel over UDP.
 //! - A member that uses the adapter cannot be [recorded](crate::recorder).
 //! - The adapter does not support [`Input::NeedLink`] or [`Input::RunQueueDelay`].
 //!
@@ -263,8 +266,8 @@ impl StreamAdapter {
         Ok(())
     }
 
-    /// Returns `true` once the member has announced its departure, and closed its links. Call it after
-    /// [`StreamOutput::Wait`].
+    /// Returns `true` once the member has announced its departure, and closed its links. Call it
+    /// after [`StreamOutput::Wait`].
     pub fn has_left(&self) -> bool {
         let has_links = self.view().links().next().is_some();
         self.is_leaving && !has_links && !self.connections.is_closing_any()
@@ -344,8 +347,8 @@ impl StreamAdapter {
         }
     }
 
-    /// Passes in a UDP packet. See [`Input::Packet`] for `from` and `local`. A packet that is not valid is
-    /// dropped.
+    /// Passes in a UDP packet. See [`Input::Packet`] for `from` and `local`. A packet that is not
+    /// valid is dropped.
     pub fn on_packet(&mut self, now: Now, from: SocketAddr, local: Option<IpAddr>, bytes: &[u8]) {
         // The core counts the packets that it rejects, and their senders expect losses.
         _ = self.protocol.handle(now, Input::Packet { from, local, bytes });
@@ -397,7 +400,8 @@ impl StreamAdapter {
 
     /// Does one piece of pending work. Returns `false` if there is none.
     ///
-    /// The core has no actions left at this point, so none can refer to a link that is replaced here.
+    /// The core has no actions left at this point, so none can refer to a link that is replaced
+    /// here.
     fn step(&mut self, now: Now) -> bool {
         let overdue = self.connections.next_deadline().filter(|(at, _)| *at <= now.mono);
 
@@ -507,7 +511,8 @@ impl StreamAdapter {
         self.connections.set_deadline(id, None);
         let previous = self.connections.set_state(id, State::Link { peer, session });
         if let Some(State::Candidate { certificate, .. }) = previous {
-            // This cannot wait, or a message sent in the meantime would be numbered for the old link.
+            // This cannot wait, or a message sent in the meantime would be numbered for the old
+            // link.
             self.handle(now, Input::LinkUp { member: peer, certificate: &certificate });
         }
         self.settle_seeds(peer);
@@ -626,8 +631,8 @@ impl StreamAdapter {
 
     // ---- closing ----
 
-    /// Performs [`Action::Disconnect`]. A connection that the peer is opening is not affected, and neither is a dial that
-    /// the peer may have just made its link.
+    /// Performs [`Action::Disconnect`]. A connection that the peer is opening is not affected, and
+    /// neither is a dial that the peer may have just made its link.
     fn disconnect(&mut self, peer: MemberId, now: Mono) {
         let link = self.connections.link(peer).map(|(id, _)| id);
         if let Some(id) = link {

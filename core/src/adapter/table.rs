@@ -54,8 +54,8 @@ impl ConnectionTable {
         self.connections.get(&id)
     }
 
-    /// Gives access to a connection's buffers. Its state and deadline are indexed, so they change only
-    /// through [`ConnectionTable::set_state`] and [`ConnectionTable::set_deadline`].
+    /// Gives access to a connection's buffers. Its state and deadline are indexed, so they change
+    /// only through [`ConnectionTable::set_state`] and [`ConnectionTable::set_deadline`].
     pub(super) fn get_mut(&mut self, id: ConnectionId) -> Option<&mut Connection> {
         self.connections.get_mut(&id)
     }

@@ -29,7 +29,8 @@ pub enum Action {
     Packet {
         /// The destination.
         to: SocketAddr,
-        /// The source address for an answer: the `local` of the probe's [`Input::Packet`](crate::Input::Packet).
+        /// The source address for an answer: the `local` of the probe's
+        /// [`Input::Packet`](crate::Input::Packet).
         local: Option<IpAddr>,
         /// The packet.
         bytes: Vec<u8>,
@@ -59,11 +60,12 @@ pub enum Action {
         /// Index of the seed.
         seed: u16,
     },
-    /// Close the link to a member or cancel the dials to it, and discard any frames that have not been
-    /// delivered. No response is needed: the core has already dropped its state for the link.
+    /// Close the link to a member or cancel the dials to it, and discard any frames that have not
+    /// been delivered. No response is needed: the core has already dropped its state for the link.
     ///
-    /// If the peer may have just accepted a dial, let that dial continue, and report its link as usual.
-    /// Cancelling it is safe, but fails the messages that the peer has already sent on the link.
+    /// If the peer may have just accepted a dial, let that dial continue, and report its link as
+    /// usual. Cancelling it is safe, but fails the messages that the peer has already sent on the
+    /// link.
     Disconnect {
         /// The peer.
         member: MemberId,
@@ -108,7 +110,8 @@ pub enum DisconnectReason {
     Misbehaviour,
     /// The peer's certificate expired or was revoked (R18).
     Expired,
-    /// There is no capacity for the new link, or the peer does not read the responses to its messages.
+    /// There is no capacity for the new link, or the peer does not read the responses to its
+    /// messages.
     Crowded,
     /// This member is leaving.
     Leaving,
@@ -158,8 +161,8 @@ pub enum Misbehaviour {
     TooLarge,
     /// A certificate from another cluster.
     ForeignCertificate,
-    /// A frame on [`Lane::App`] was lost, duplicated or reordered. Unless the peer is Byzantine, the
-    /// transport is not reliable.
+    /// A frame on [`Lane::App`] was lost, duplicated or reordered. Unless the peer is Byzantine,
+    /// the transport is not reliable.
     OutOfSequence,
 }
 
@@ -310,14 +313,15 @@ pub enum Notification {
     /// the cluster's gossip time is too short for this peer (R5).
     ///
     /// This is also reported if all round trips to a member exceed the preset's [max round-trip
-    /// time](crate::params::Params::max_round_trip) (R1). Until the local member restarts, that case
-    /// is reported only for the first such member.
+    /// time](crate::params::Params::max_round_trip) (R1). Until the local member restarts, that
+    /// case is reported only for the first such member.
     Slow {
         /// The peer.
         peer: MemberId,
         /// Round-trip time in milliseconds.
         rtt_ms: u32,
-        /// Whether all round trips were too slow, so that the cause is distance rather than pauses or loss.
+        /// Whether all round trips were too slow, so that the cause is distance rather than pauses
+        /// or loss.
         is_distant: bool,
     },
     /// A member is signing notes at a high rate, which generates traffic for all members (R24).
@@ -374,7 +378,8 @@ pub enum Notification {
         slowdown: u32,
     },
     /// The responses of at least two members keep taking much longer than they used to (R25). Until
-    /// [that ends](crate::view::View::is_congested), this member stretches its timers, so that it sends less.
+    /// [that ends](crate::view::View::is_congested), this member stretches its timers, so that it
+    /// sends less.
     Congested {
         /// The additional delay in milliseconds.
         delay_ms: u64,
@@ -476,9 +481,10 @@ impl Unreported {
 }
 
 impl Notification {
-    /// Returns `(member, true)` if a member has become live, and `(member, false)` if it is not live
-    /// any more, for whatever reason. A member can be reported as not live repeatedly: for example,
-    /// it is down and then expires. The local member is reported only if it expires or is revoked.
+    /// Returns `(member, true)` if a member has become live, and `(member, false)` if it is not
+    /// live any more, for whatever reason. A member can be reported as not live repeatedly: for
+    /// example, it is down and then expires. The local member is reported only if it expires or is
+    /// revoked.
     ///
     /// ```
     /// # use {ifrit_core::{MemberId, Notification}, std::collections::BTreeSet};

@@ -18,7 +18,8 @@ use serde::{Deserialize, Serialize};
 pub struct Config {
     /// The cluster's root certificate, including the previous root after a rotation.
     pub root: Root,
-    /// Addresses advertised to other members; at most [`ADDRS_MAX`], and none [undialable](Undialable).
+    /// Addresses advertised to other members; at most [`ADDRS_MAX`], and none
+    /// [undialable](Undialable).
     pub addrs: Vec<SocketAddr>,
     /// Application data to include in this member's note; at most [`TAGS_MAX`] bytes.
     pub tags: Vec<u8>,
@@ -33,7 +34,8 @@ pub struct Config {
     /// Whether the member starts as if after [`Command::SetDraining`](crate::Command::SetDraining).
     /// Defaults to `false`.
     pub is_draining: bool,
-    /// Whether the member drains itself while all of its paths lose most packets (R38). Defaults to `true`.
+    /// Whether the member drains itself while all of its paths lose most packets (R38). Defaults to
+    /// `true`.
     pub drains_when_lossy: bool,
     /// The signature verifier. `ifrit_node::pki::RingVerifier` is faster than the default.
     pub verifier: Arc<dyn Verifier>,
@@ -65,8 +67,8 @@ pub struct Seeds {
 }
 
 impl Seeds {
-    /// Creates `count` operator-supplied seeds. A count of 0 means that this is the first member, unless
-    /// it has a saved view.
+    /// Creates `count` operator-supplied seeds. A count of 0 means that this is the first member,
+    /// unless it has a saved view.
     pub fn named(count: u16) -> Self {
         Self { count, others: (count == 0).then_some(0), has_ca: false }
     }
@@ -145,7 +147,8 @@ impl Config {
     }
 }
 
-/// An address that no peer can dial: a wildcard such as `0.0.0.0`, a multicast or broadcast address, or port 0.
+/// An address that no peer can dial: a wildcard such as `0.0.0.0`, a multicast or broadcast
+/// address, or port 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("peers cannot dial {0}: advertise the IP address and port at which they reach this host")]
 pub struct Undialable(pub SocketAddr);

@@ -88,11 +88,14 @@ counts! {
         pub of_self: u64,
         /// Accusations that were already stored.
         pub duplicate: u64,
-        /// Accusations that were already rebutted: their epoch is older than that of the stored note.
+        /// Accusations that were already rebutted: their epoch is older than that of the stored
+        /// note.
         pub stale: u64,
-        /// Accusations superseded by a stored accusation from a closer accuser on the same ring (R3).
+        /// Accusations superseded by a stored accusation from a closer accuser on the same ring
+        /// (R3).
         pub farther: u64,
-        /// Accusations whose epoch is newer than that of the stored note. The newer note is requested.
+        /// Accusations whose epoch is newer than that of the stored note. The newer note is
+        /// requested.
         pub future: u64,
         /// Accusations from an unknown accuser. The accuser's records are requested.
         pub unknown_accuser: u64,

@@ -98,8 +98,8 @@ pub enum Input<'a> {
     PeerAlive {
         /// The peer.
         member: MemberId,
-        /// Round-trip time of the newest acknowledged packet. A smoothed estimate is less suitable, because late
-        /// pings then count as lost, and congestion is noticed later.
+        /// Round-trip time of the newest acknowledged packet. A smoothed estimate is less suitable,
+        /// because late pings then count as lost, and congestion is noticed later.
         round_trip: Duration,
     },
     /// Frames have left the send queue for a member, which relieves back-pressure.
@@ -125,8 +125,9 @@ pub enum Input<'a> {
     /// Use [`ClusterParams::is_packet`](crate::params::ClusterParams::is_packet) if the socket also
     /// carries other traffic. A rejected packet can be dropped.
     ///
-    /// Bind the socket to one address, or else drop the
-    /// [relay requests](crate::params::ClusterParams::is_relay_request) that were not addressed to this host.
+    /// Bind the socket to one address, or else drop the [relay
+    /// requests](crate::params::ClusterParams::is_relay_request) that were not addressed to this
+    /// host.
     Packet {
         /// The source address, which is not authenticated.
         from: SocketAddr,
@@ -177,11 +178,13 @@ pub enum Input<'a> {
         /// The peer.
         member: MemberId,
     },
-    /// Responds to the oldest unanswered message from a member, with [`Inbox::Manual`]. Never rejected.
+    /// Responds to the oldest unanswered message from a member, with [`Inbox::Manual`]. Never
+    /// rejected.
     Respond {
         /// The message's sender.
         to: MemberId,
-        /// Whether the sender gets `Ok`, rather than [`SendError::Refused`](crate::SendError::Refused).
+        /// Whether the sender gets `Ok`, rather than
+        /// [`SendError::Refused`](crate::SendError::Refused).
         is_accepted: bool,
     },
 }
@@ -215,8 +218,9 @@ pub enum Inbox {
     Paused,
     /// Refuse them.
     Closed,
-    /// Deliver them without responding. Each message needs one [`Input::Respond`], in the order of its sender's
-    /// messages. A sender thus gets `Ok` only when the application is ready for its message.
+    /// Deliver them without responding. Each message needs one [`Input::Respond`], in the order of
+    /// its sender's messages. A sender thus gets `Ok` only when the application is ready for its
+    /// message.
     Manual,
 }
 
@@ -260,9 +264,9 @@ pub enum Command {
     /// [`View::draining_known_at`](crate::view::View::draining_known_at). Then finish the remaining
     /// work, and [leave](Command::Leave).
     PrepareLeave,
-    /// Sets or clears the application's reason for the `draining` flag (R37). A draining member stays
-    /// live, but applications give it no new work. The flag stays set while there is another reason,
-    /// such as [`Command::PrepareLeave`].
+    /// Sets or clears the application's reason for the `draining` flag (R37). A draining member
+    /// stays live, but applications give it no new work. The flag stays set while there is another
+    /// reason, such as [`Command::PrepareLeave`].
     SetDraining(bool),
     /// Sets the minor version advertised in the next hello, for mixed-version tests. If it is
     /// higher than this build's version, the member also sends frames and fields that no current

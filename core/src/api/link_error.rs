@@ -12,7 +12,8 @@ pub enum LinkError {
     /// The member advertises no address, and has not dialled in.
     #[error("it advertises no address")]
     NoAddress,
-    /// The local host cannot send to the address, for example because it has no socket of that family.
+    /// The local host cannot send to the address, for example because it has no socket of that
+    /// family.
     #[error("this host cannot send to its address")]
     Unroutable,
     /// No handshake completed in time.

@@ -114,7 +114,8 @@ impl Contacts {
             .is_some_and(|contact| core::mem::replace(&mut contact.progress, progress) != progress)
     }
 
-    /// Handles a failed dial or a lost link. A seed or a referral is added again when it is next named.
+    /// Handles a failed dial or a lost link. A seed or a referral is added again when it is next
+    /// named.
     pub(super) fn on_link_down(&mut self, member: &MemberId) {
         let Some(contact) = self.get(member).filter(|contact| !contact.is_synced()) else { return };
 

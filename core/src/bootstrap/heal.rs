@@ -27,7 +27,8 @@ impl Bootstrap {
         self.heal.poll(lost, members.params().heal_period, rng, now)
     }
 
-    /// Like [`Bootstrap::poll_heal`], but for any members of the saved view, because no contact has responded.
+    /// Like [`Bootstrap::poll_heal`], but for any members of the saved view, because no contact has
+    /// responded.
     pub(crate) fn poll_saved_view(
         &mut self,
         members: &Membership,

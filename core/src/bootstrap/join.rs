@@ -4,13 +4,13 @@
 //! respond. It joins alone only if the CA or the operator has stated that there are no other
 //! members. With too few contacts, the join is *unconfirmed* and the member keeps trying.
 //!
-//! **Newcomers as contacts.** A contact may itself be a newcomer, which knows only the members that have dialled it.
-//! Such a member declines syncs until it has a view. Every view thus descends from a member that was allowed to
-//! start a cluster.
+//! **Newcomers as contacts.** A contact may itself be a newcomer, which knows only the members that
+//! have dialled it. Such a member declines syncs until it has a view. Every view thus descends from
+//! a member that was allowed to start a cluster.
 //!
-//! **Substitutes.** If none of its contacts completes a sync, a member falls back on any peer with a link:
-//! those that dialled it, and the members of its view that answered a probe. This helps if all
-//! members in its saved view have since left, or if its seed crashes during the first exchange.
+//! **Substitutes.** If none of its contacts completes a sync, a member falls back on any peer with
+//! a link: those that dialled it, and the members of its view that answered a probe. This helps if
+//! all members in its saved view have since left, or if its seed crashes during the first exchange.
 //! Substitutes are treated like referred members, so the join stays unconfirmed.
 
 use super::{Bootstrap, DIAL_GOSSIP_TIMES, contacts::Progress};
@@ -26,8 +26,8 @@ use crate::{
 use alloc::vec::Vec;
 use core::time::Duration;
 
-/// Time for which contacts may decline to sync before the application is warned, in gossip times. In a mass
-/// start, most contacts decline at first.
+/// Time for which contacts may decline to sync before the application is warned, in gossip times.
+/// In a mass start, most contacts decline at first.
 const DECLINED_GOSSIP_TIMES: u32 = 8;
 
 /// The state of the record exchange with contacts.
@@ -88,12 +88,14 @@ impl Bootstrap {
         self.first_synced.is_none()
     }
 
-    /// Returns `true` if the member knows the cluster, rather than only the peers to which it has had a link.
+    /// Returns `true` if the member knows the cluster, rather than only the peers to which it has
+    /// had a link.
     pub(crate) fn has_view(&self) -> bool {
         self.has_joined() || self.has_saved_view || !self.is_probing_saved_view()
     }
 
-    /// Returns `true` if peers may sync with this member, because it has a view or may start a cluster.
+    /// Returns `true` if peers may sync with this member, because it has a view or may start a
+    /// cluster.
     pub(crate) fn may_share_view(&self) -> bool {
         let may_share_seeds = !self.has_ca && self.others.is_none();
         self.has_view() || self.is_only_member() || may_share_seeds
@@ -105,8 +107,8 @@ impl Bootstrap {
         links.is_empty() || (!self.has_view() && contacts.all(|contact| sync.has_declined(contact)))
     }
 
-    /// Returns `true`, at most once, if the application should learn that the only contacts that respond
-    /// decline to sync.
+    /// Returns `true`, at most once, if the application should learn that the only contacts that
+    /// respond decline to sync.
     pub(crate) fn poll_declined(&mut self, exchange: &Exchange<'_>, now: Mono) -> bool {
         let timeout = exchange.members.slow_gossip_time() * DECLINED_GOSSIP_TIMES;
         let has_waited = self.first_linked.is_some_and(|at| now.since(at) >= timeout);
@@ -171,8 +173,8 @@ impl Bootstrap {
         Some(since + gossip_time * DIAL_GOSSIP_TIMES)
     }
 
-    /// Returns `true` if `peer` is a direct contact that has yet to be synced. A contact that declines is
-    /// excused once a referred member has supplied the view.
+    /// Returns `true` if `peer` is a direct contact that has yet to be synced. A contact that
+    /// declines is excused once a referred member has supplied the view.
     fn awaits_sync(&self, peer: &MemberId, exchange: &Exchange<'_>) -> bool {
         let is_replaced = || {
             exchange.sync.has_declined(peer)
@@ -294,7 +296,8 @@ impl Bootstrap {
         true
     }
 
-    /// Makes every linked peer a contact, if no view has arrived within a gossip time of the first link.
+    /// Makes every linked peer a contact, if no view has arrived within a gossip time of the first
+    /// link.
     pub(crate) fn add_substitutes(&mut self, exchange: &Exchange<'_>, now: Mono) {
         let gossip_time = exchange.members.slow_gossip_time();
         let has_waited = self.first_linked.is_some_and(|at| now.since(at) >= gossip_time);

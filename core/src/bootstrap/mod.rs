@@ -205,8 +205,8 @@ impl Bootstrap {
         self.has_left_peers && !self.has_joined()
     }
 
-    /// Returns `true` if the CA or the operator has stated that there are no other members. The operator
-    /// can do so by making a member its own only seed.
+    /// Returns `true` if the CA or the operator has stated that there are no other members. The
+    /// operator can do so by making a member its own only seed.
     pub(crate) fn is_only_member(&self) -> bool {
         self.others == Some(0) || self.seeds.are_all_me()
     }
@@ -218,10 +218,11 @@ impl Bootstrap {
         self.contacts.discard_syncs();
     }
 
-    /// Completes a rejoin that has lasted for `elapsed`, if the view is up to date. Returns `true` in that case.
+    /// Completes a rejoin that has lasted for `elapsed`, if the view is up to date. Returns `true`
+    /// in that case.
     ///
-    /// Once the contacts have had time to respond, any peer's view is accepted. As in a join, the result is then
-    /// unconfirmed.
+    /// Once the contacts have had time to respond, any peer's view is accepted. As in a join, the
+    /// result is then unconfirmed.
     pub(crate) fn poll_rejoin(
         &mut self,
         elapsed: Duration,
@@ -354,8 +355,9 @@ impl Bootstrap {
         are_all_down && links.is_empty() && self.seeds.take_report()
     }
 
-    /// Schedules a dial to `member` if it is a seed, because it may return without its saved view. A member that is
-    /// killed while it leaves does not close its links, so this cannot wait for the link to end.
+    /// Schedules a dial to `member` if it is a seed, because it may return without its saved view.
+    /// A member that is killed while it leaves does not close its links, so this cannot wait for
+    /// the link to end.
     pub(crate) fn on_left(
         &mut self,
         member: &MemberId,
@@ -397,8 +399,8 @@ impl Bootstrap {
             return Backoff { first: params.seed_backoff, max: max * params.slowdown };
         }
 
-        // One link suffices to merge two clusters, so the members share the work. That is too little work to need
-        // the slowdown, which is high just after a pause.
+        // One link suffices to merge two clusters, so the members share the work. That is too
+        // little work to need the slowdown, which is high just after a pause.
         let max = max * members.non_skippable().div_ceil(SEED_DIALERS) as u32;
         Backoff { first: max, max }
     }
@@ -432,7 +434,8 @@ impl Bootstrap {
             return false;
         }
 
-        // A skippable peer may be on the other side of a partition, and a saved contact may confirm the join.
+        // A skippable peer may be on the other side of a partition, and a saved contact may confirm
+        // the join.
         let is_skippable = members.ix(peer).is_some_and(|ix| members.is_skippable(ix));
         is_dialed && (is_skippable || self.is_known(peer))
     }
@@ -447,8 +450,8 @@ impl Bootstrap {
     ) {
         self.contacts.on_link_down(member);
 
-        // A seed that is known and not skippable counts as found without a link, unless its view is still
-        // needed for the join.
+        // A seed that is known and not skippable counts as found without a link, unless its view is
+        // still needed for the join.
         let is_present = members.ix(member).is_some_and(|ix| !members.is_skippable(ix));
         let needs_view =
             !self.has_joined() || (!self.is_confirmed && !self.contacts.is_synced(member));

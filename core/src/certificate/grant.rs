@@ -1,4 +1,5 @@
-//! The name and roles that the CA attests in a member certificate (docs/internals/protocol/suspicion.md, "Records").
+//! The name and roles that the CA attests in a member certificate
+//! (docs/internals/protocol/suspicion.md, "Records").
 
 use crate::limits::{GRANT_MAX, MEMBER_NAME_MAX};
 use alloc::{
@@ -42,8 +43,8 @@ pub struct Grant {
     /// The roles that were granted again after a withdrawal, or added to those of a trust rule,
     /// each with its revision. Only the CA sets it.
     pub regranted: BTreeMap<String, u64>,
-    /// For a member that enrolled with a platform's token: a hash of the issuer, rule and namespace.
-    /// Only the CA sets it.
+    /// For a member that enrolled with a platform's token: a hash of the issuer, rule and
+    /// namespace. Only the CA sets it.
     pub scope: Option<u64>,
 }
 

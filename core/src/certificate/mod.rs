@@ -1,4 +1,5 @@
-//! The exact X.509 profile that the CA issues (docs/internals/protocol/identity.md, "Certificates and revocation").
+//! The exact X.509 profile that the CA issues (docs/internals/protocol/identity.md, "Certificates
+//! and revocation").
 //!
 //! `x509-cert` does the parsing, and this module enforces the profile. The signed part (TBS) is
 //! verified and hashed as received, without re-encoding. The rest is not malleable either: the
@@ -100,8 +101,8 @@ pub enum CertificateError {
     /// The certificate violates the profile.
     #[error("not a valid Ifrit certificate: {0}")]
     Profile(&'static str),
-    /// The certificate has a critical extension, or a format of parameters, that this version does not
-    /// support.
+    /// The certificate has a critical extension, or a format of parameters, that this version does
+    /// not support.
     #[error("certificate requires a newer version of Ifrit")]
     NewerVersion,
     /// The root's parameters are in a format that this version no longer supports.
@@ -286,10 +287,11 @@ impl Certificate {
     }
 
     /// Returns `true` if a member that holds `stored` at `now` should use `self` instead (R18):
-    /// `self` [supersedes](Self::supersedes) it, or corrects a start time that is still in the future.
+    /// `self` [supersedes](Self::supersedes) it, or corrects a start time that is still in the
+    /// future.
     ///
-    /// A correction must not expire earlier. Otherwise an old certificate could be replayed to a member
-    /// whose clock is behind.
+    /// A correction must not expire earlier. Otherwise an old certificate could be replayed to a
+    /// member whose clock is behind.
     pub fn replaces(&self, stored: &Self, now: Wall, max_clock_skew: Duration) -> bool {
         let is_correction = stored.not_before > now + max_clock_skew
             && self.is_current(now, max_clock_skew)

@@ -45,7 +45,8 @@ fn extension(oid: &[u8], critical: bool, value: &[u8]) -> Vec<u8> {
     sequence(&[tlv(6, oid), flag, tlv(4, value)])
 }
 
-/// The variable parts of a certificate. `member()` returns a valid member certificate for cluster 1.
+/// The variable parts of a certificate. `member()` returns a valid member certificate for
+/// cluster 1.
 #[derive(Clone)]
 struct Fields {
     version: Vec<u8>,

@@ -16,9 +16,9 @@ use crate::{
 use alloc::{sync::Arc, vec::Vec};
 use core::time::Duration;
 
-/// Minor protocol version of this build. docs/internals/wire.md describes what later versions may add, which this
-/// build ignores. Peers are never rejected because of their minor version, which allows rolling
-/// upgrades.
+/// Minor protocol version of this build. docs/internals/wire.md describes what later versions may
+/// add, which this build ignores. Peers are never rejected because of their minor version, which
+/// allows rolling upgrades.
 const MINOR: u16 = 1;
 
 /// Maximum number of clock queries per gossip time that are answered for each peer (R20). Correct

@@ -65,8 +65,9 @@ impl Push<'_> {
         self.announcements.add_later(accusation.accused, self.members.gossip_time(), now);
     }
 
-    /// Sends an accusation that the local member has signed directly to the accused, even if another member's
-    /// accusation is being pushed. A skippable member is told only when it responds again.
+    /// Sends an accusation that the local member has signed directly to the accused, even if
+    /// another member's accusation is being pushed. A skippable member is told only when it
+    /// responds again.
     pub(crate) fn on_accusation_signed(&mut self, accused: Ix, accusation: &Accusation, now: Mono) {
         if !self.members.is_skippable(accused) {
             self.send_to_accused(accusation, now);
@@ -80,7 +81,8 @@ impl Push<'_> {
         self.out.send(self.members.id(owner), Lane::Urgent, frame);
     }
 
-    /// Sends the local member's note to all connected peers, because it changes whether they may send it work.
+    /// Sends the local member's note to all connected peers, because it changes whether they may
+    /// send it work.
     pub(crate) fn send_own_note_to_all(&mut self, me: Ix, now: Mono) {
         let frame = frames::note(self.members, me, now);
         for peer in Vec::from_iter(self.out.peers().copied()) {

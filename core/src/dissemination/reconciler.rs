@@ -64,13 +64,15 @@ impl Reconciler {
         self.syncs
     }
 
-    /// Returns whether a ring neighbour's last digest equals the local one, or `None` if that is not known.
+    /// Returns whether a ring neighbour's last digest equals the local one, or `None` if that is
+    /// not known.
     pub(crate) fn agrees_with(&self, peer: &MemberId, monitor: &Monitor) -> Option<bool> {
         let theirs = self.sync.digest(peer)?;
         monitor.is_neighbour(peer).then(|| theirs == self.digest.into())
     }
 
-    /// Returns `true` if the peer's view either equals the local view, or has been synced completely.
+    /// Returns `true` if the peer's view either equals the local view, or has been synced
+    /// completely.
     pub(crate) fn has_view_of(&self, peer: &MemberId, monitor: &Monitor) -> bool {
         self.agrees_with(peer, monitor) == Some(true)
             || (self.sync.is_complete(peer) && self.requests.is_idle(peer))

@@ -1,24 +1,25 @@
 //! Fetches the records that peers have announced, or have listed in a sync (R7).
 //!
-//! Several peers usually offer the same records. Asking all of them wastes traffic, but relying on one lets
-//! an attacker withhold what it has offered. One ring neighbour is therefore asked first, and the neighbours
-//! that make an offer while that request is in flight are remembered as *fallbacks*. A request covers the
-//! records of one member.
+//! Several peers usually offer the same records. Asking all of them wastes traffic, but relying on
+//! one lets an attacker withhold what it has offered. One ring neighbour is therefore asked first,
+//! and the neighbours that make an offer while that request is in flight are remembered as
+//! *fallbacks*. A request covers the records of one member.
 //!
 //! For example, with a gossip time of 0.9 s:
 //!
 //! 1. Bob announces a new note from Erin, and Alice requests it from him.
 //! 2. Alice's neighbours Carol and Dave announce it too, and become fallbacks.
 //! 3. If Bob's response gives Alice what Carol and Dave announced, she is done.
-//! 4. If he sends something else, or nothing for 0.11 s, she asks both Carol and Dave. If Erin were unknown
-//!    to her, the response would include a certificate, so she would ask one at a time, in random order.
+//! 4. If he sends something else, or nothing for 0.11 s, she asks both Carol and Dave. If Erin were
+//!    unknown to her, the response would include a certificate, so she would ask one at a time, in
+//!    random order.
 //!
-//! Without a fallback, Alice gives up on Bob after 1.8 s, and leaves the note to a later announcement or
-//! sync.
+//! Without a fallback, Alice gives up on Bob after 1.8 s, and leaves the note to a later
+//! announcement or sync.
 //!
-//! A peer that is not a ring neighbour gets a request of its own. It cannot be a fallback, because attackers
-//! could then outnumber the correct neighbours. Nor can its offer be ignored, because the missing record may
-//! be the one that makes it a neighbour.
+//! A peer that is not a ring neighbour gets a request of its own. It cannot be a fallback, because
+//! attackers could then outnumber the correct neighbours. Nor can its offer be ignored, because the
+//! missing record may be the one that makes it a neighbour.
 
 use super::frames::{summary, want_newer};
 use crate::{
@@ -70,7 +71,8 @@ pub(crate) struct Offer {
     pub(crate) want: Want,
     /// The hash of the records, if the peer advertised it.
     pub(crate) advertised: Option<IdPrefix>,
-    /// Whether the peer was a ring neighbour at the time. Before the join, every peer counts as one.
+    /// Whether the peer was a ring neighbour at the time. Before the join, every peer counts as
+    /// one.
     pub(crate) is_from_neighbour: bool,
 }
 
@@ -129,8 +131,9 @@ fn retry_delay(members: &Membership) -> Duration {
     members.slow_gossip_time() / 8
 }
 
-/// Returns `true` if the view already has what a peer offered. Without an `advertised` hash to compare, that
-/// is certain only if the request was for an unknown member, and that member is now known.
+/// Returns `true` if the view already has what a peer offered. Without an `advertised` hash to
+/// compare, that is certain only if the request was for an unknown member, and that member is now
+/// known.
 fn has_arrived(want: &Want, advertised: Option<IdPrefix>, members: &Membership) -> bool {
     let Some(ix) = members.ix_by_prefix(&want.id) else { return false };
     match advertised {
@@ -147,7 +150,8 @@ impl Requests {
     pub(crate) fn add(&mut self, from: MemberId, offer: Offer, members: &Membership) {
         let key = offer.key(from);
 
-        // A revoked member's records would be rejected. The peer may not know of the revocation yet (R18).
+        // A revoked member's records would be rejected. The peer may not know of the revocation yet
+        // (R18).
         if members.revocations().contains_prefix(&key.member) {
             return;
         }
@@ -164,8 +168,8 @@ impl Requests {
 
     fn enqueue(&mut self, from: MemberId, offer: Offer) {
         let queue = self.peers.entry(from).or_default();
-        // Look for a duplicate only in one announcement's worth of entries. The peer controls the queue's
-        // length, so a full search would let it make every call expensive.
+        // Look for a duplicate only in one announcement's worth of entries. The peer controls the
+        // queue's length, so a full search would let it make every call expensive.
         let mut recent = queue.waiting.iter().rev().take(ANNOUNCE_MAX);
         if queue.waiting.len() < WANTS_WAITING
             && !recent.any(|queued| queued.want.id == offer.want.id)
@@ -276,8 +280,9 @@ impl Requests {
             let Offer { want, advertised, .. } = offer;
 
             if let Some(pending) = self.pending.get_mut(&key) {
-                // This peer listed an unknown member in a sync. While it is a fallback, a join does not count
-                // that sync as complete, so the peer that was asked first cannot hide the member (R9).
+                // This peer listed an unknown member in a sync. While it is a fallback, a join does
+                // not count that sync as complete, so the peer that was asked first cannot hide the
+                // member (R9).
                 if want.certificate && advertised.is_none() && pending.from != peer {
                     pending.fallbacks.insert(peer, None);
                 }
@@ -323,7 +328,8 @@ impl Requests {
         mut requester: Requester<'_>,
         now: Mono,
     ) -> bool {
-        // The peer may have become a ring neighbour since it was asked, or may have ceased to be one.
+        // The peer may have become a ring neighbour since it was asked, or may have ceased to be
+        // one.
         let keys = [None, Some(*from)].map(|non_neighbour| Key { member: *id, non_neighbour });
         let Some(key) = keys.iter().find(|key| self.is_pending_at(key, from)) else { return false };
 
@@ -350,14 +356,15 @@ impl Requests {
             return;
         }
 
-        // Some records may have arrived since the first attempt, so ask only for what is still missing.
+        // Some records may have arrived since the first attempt, so ask only for what is still
+        // missing.
         let want = match members.ix_by_prefix(&pending.want.id) {
             Some(ix) => want_newer(members, ix),
             None => pending.want,
         };
 
-        // A retry skips the peer's queue, but only up to a limit. Two attackers could otherwise pile up
-        // requests by passing them to each other.
+        // A retry skips the peer's queue, but only up to a limit. Two attackers could otherwise
+        // pile up requests by passing them to each other.
         let is_available = |peer: &MemberId| {
             self.peers.get(peer).is_none_or(|queue| queue.in_flight.len() < PULLS_MAX)
         };
@@ -371,7 +378,8 @@ impl Requests {
         }
 
         mark!(R7Another);
-        // Choose at random, so that attackers gain nothing by announcing first or by having low ids.
+        // Choose at random, so that attackers gain nothing by announcing first or by having low
+        // ids.
         let from = available[rng.below(available.len() as u64) as usize];
         fallbacks.remove(&from);
 
@@ -416,7 +424,8 @@ impl Requests {
             .map(|(key, pending)| (*key, pending.from, pending.sent))
             .collect();
         for (key, peer, sent) in overdue {
-            // Missing the short retry delay is no failure, because a correct peer may simply be far away.
+            // Missing the short retry delay is no failure, because a correct peer may simply be far
+            // away.
             if now.since(sent) >= request_timeout(members) {
                 unanswered.push(peer);
             }

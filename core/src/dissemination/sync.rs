@@ -59,8 +59,8 @@ struct Peer {
     is_complete: bool,
     /// Number of consecutive syncs that yielded no new records.
     unproductive: u8,
-    /// Earliest start time of the next sync. The backoff ends when the link closes, and is not renewed
-    /// if a new record has arrived since the last sync.
+    /// Earliest start time of the next sync. The backoff ends when the link closes, and is not
+    /// renewed if a new record has arrived since the last sync.
     next: Mono,
     /// Number of new records that had been received when the last sync started.
     new_records_before: Option<u64>,

@@ -16,7 +16,8 @@ use crate::{
 use alloc::vec::Vec;
 use core::time::Duration;
 
-/// Number of voters. If a tenth of all members are faulty, they win a majority in one vote out of 370.
+/// Number of voters. If a tenth of all members are faulty, they win a majority in one vote out
+/// of 370.
 const VOTERS: usize = 7;
 /// Minimum number of voters; with fewer, a single wrong clock could decide the vote. Voters are
 /// scarce right after startup, when most links are not yet up. The vote is then retried, and only
@@ -24,7 +25,8 @@ const VOTERS: usize = 7;
 const VOTERS_MIN: usize = 3;
 /// Minimum interval between votes triggered by peers.
 const VOTE_INTERVAL: Duration = Duration::from_secs(60);
-/// Interval between votes while the local clock is found wrong, so that the problem ends soon after its cause.
+/// Interval between votes while the local clock is found wrong, so that the problem ends soon after
+/// its cause.
 const WRONG_VOTE_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of attempts per vote. A vote is retried if at least half of the voters do not
 /// respond, or there are too few voters.
@@ -49,11 +51,12 @@ pub(crate) struct ClockVote {
     has_jumped: bool,
     /// Earliest time at which a peer can trigger another vote.
     next: Mono,
-    /// Milliseconds by which the peers' clocks are ahead, while the local clock counts as wrong. Only
-    /// evidence ends that: another vote, or a jump that corrects the clock. Losing the voters is
-    /// no evidence, because a wrong clock breaks links.
+    /// Milliseconds by which the peers' clocks are ahead, while the local clock counts as wrong.
+    /// Only evidence ends that: another vote, or a jump that corrects the clock. Losing the voters
+    /// is no evidence, because a wrong clock breaks links.
     error_ms: Option<i64>,
-    /// Whether several voters have found that error. A single one may be wrong itself, so its verdict leaves with it.
+    /// Whether several voters have found that error. A single one may be wrong itself, so its
+    /// verdict leaves with it.
     is_corroborated: bool,
 }
 
@@ -96,7 +99,8 @@ impl ClockVote {
             remaining.filter(|ms| Duration::from_millis(ms.unsigned_abs()) > max_clock_skew);
     }
 
-    /// Starts a vote because a peer's clock disagrees with the local one, unless the last vote is too recent.
+    /// Starts a vote because a peer's clock disagrees with the local one, unless the last vote is
+    /// too recent.
     pub(crate) fn on_skew(&mut self, voters: &mut Voters<'_>, now: Mono) {
         if self.on_difference(now) {
             self.ask(voters, now);
@@ -120,7 +124,8 @@ impl ClockVote {
         self.on_response(&from, ahead_ms);
     }
 
-    /// Advances the vote, and reports a wrong clock. Returns `true` if the local note needs a new timestamp.
+    /// Advances the vote, and reports a wrong clock. Returns `true` if the local note needs a new
+    /// timestamp.
     pub(crate) fn poll(&mut self, has_links: bool, voters: &mut Voters<'_>, now: Mono) -> bool {
         if !has_links && !self.is_corroborated {
             self.error_ms = None;
@@ -164,7 +169,8 @@ impl ClockVote {
         self.until
     }
 
-    /// Returns `true` if a vote has found the local clock to be wrong, and nothing has corrected it.
+    /// Returns `true` if a vote has found the local clock to be wrong, and nothing has corrected
+    /// it.
     pub(crate) fn is_wrong(&self) -> bool {
         self.error_ms.is_some()
     }
@@ -181,8 +187,8 @@ impl ClockVote {
 
     /// Starts a vote among the ring neighbours, since attackers cannot choose their ring positions.
     /// If too few of them have a link, as happens when this member rejects all notes because of
-    /// their timestamps, any linked member may be queried. `others` is the number of other members that
-    /// are not skippable.
+    /// their timestamps, any linked member may be queried. `others` is the number of other members
+    /// that are not skippable.
     fn start_vote(
         &mut self,
         neighbours: &IdSet,

@@ -42,7 +42,8 @@ pub(crate) struct HostHealth {
     clock_watchdog: ClockWatchdog,
     link_watchdog: LinkWatchdog,
     reseed: Reseed,
-    /// Whether the event loop has completed a save, a wait or a handshake. A member may be created long before that.
+    /// Whether the event loop has completed a save, a wait or a handshake. A member may be created
+    /// long before that.
     is_started: bool,
 }
 
@@ -62,7 +63,8 @@ impl HostHealth {
         }
     }
 
-    /// Checks that the slowdown is within its bounds (R25), and that the pending writes are consistent.
+    /// Checks that the slowdown is within its bounds (R25), and that the pending writes are
+    /// consistent.
     pub(crate) fn assert_invariants(&self, params: &Params) {
         debug_assert!(
             (1..=SLOWDOWN_MAX).contains(&params.slowdown),
@@ -156,8 +158,9 @@ impl HostHealth {
         }
     }
 
-    /// Updates the slowdown with the time for which the event loop has just waited, as shown by a late timer or by
-    /// the run queue, and with the delay that any `congestion` causes (R25). Returns `true` if the slowdown has changed.
+    /// Updates the slowdown with the time for which the event loop has just waited, as shown by a
+    /// late timer or by the run queue, and with the delay that any `congestion` causes (R25).
+    /// Returns `true` if the slowdown has changed.
     pub(crate) fn update_slowdown(
         &mut self,
         lateness: Duration,

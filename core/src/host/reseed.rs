@@ -8,7 +8,8 @@ use crate::{
     params::ClusterParams,
 };
 
-/// The schedule of reseeds. It needs no timer, because the generator is only used while handling an input.
+/// The schedule of reseeds. It needs no timer, because the generator is only used while handling an
+/// input.
 #[derive(Debug)]
 pub(crate) struct Reseed {
     next: Mono,
@@ -21,8 +22,8 @@ impl Reseed {
 
     /// Replaces `rng` if that is due, and returns `true` if so.
     ///
-    /// The new seed derives from a signature that is never sent, so only the key's holder can compute it. A
-    /// recording contains that signature like any other, and therefore still replays.
+    /// The new seed derives from a signature that is never sent, so only the key's holder can
+    /// compute it. A recording contains that signature like any other, and therefore still replays.
     pub(crate) fn poll(
         &mut self,
         rng: &mut Rng,

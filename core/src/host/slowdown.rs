@@ -1,7 +1,9 @@
-//! Measures the *slowdown* of a member that is short of CPU time: the factor by which it stretches its timers (R25).
+//! Measures the *slowdown* of a member that is short of CPU time: the factor by which it stretches
+//! its timers (R25).
 //!
-//! The only input is the time for which the event loop should have run but did not. Peers control the round trips, so
-//! congestion is [detected separately](crate::monitor), and causes only a small, fixed slowdown.
+//! The only input is the time for which the event loop should have run but did not. Peers control
+//! the round trips, so congestion is [detected separately](crate::monitor), and causes only a
+//! small, fixed slowdown.
 
 use crate::{
     Mono,

@@ -59,7 +59,8 @@ impl Outcomes {
         self.0[Unreported::Packet as usize] = Outcome::Settled;
     }
 
-    /// Records a mistake that is already certain. Returns `true` unless it has been reported before.
+    /// Records a mistake that is already certain. Returns `true` unless it has been reported
+    /// before.
     pub(crate) fn on_mistake(&mut self, kind: Unreported) -> bool {
         core::mem::replace(&mut self.0[kind as usize], Outcome::Settled) != Outcome::Settled
     }

@@ -20,7 +20,8 @@ pub(super) struct WakeWatchdog {
 }
 
 impl WakeWatchdog {
-    /// Handles an input that follows the previous one after `step`. Returns `true` if `Wake` is long overdue.
+    /// Handles an input that follows the previous one after `step`. Returns `true` if `Wake` is
+    /// long overdue.
     pub(super) fn on_input(&mut self, overtakes_wake: bool, step: Duration, slowdown: u32) -> bool {
         self.overdue =
             if overtakes_wake { self.overdue + step.min(STEP_MAX) } else { Duration::ZERO };
@@ -48,7 +49,8 @@ impl ClockWatchdog {
     }
 }
 
-/// Remembers which peers have ever had a link. A correct loop may still deliver frames of a closed one.
+/// Remembers which peers have ever had a link. A correct loop may still deliver frames of a closed
+/// one.
 ///
 /// Peers share the bits of a fixed-size set, which can hide a mistake but never invents one.
 #[derive(Debug, Default)]

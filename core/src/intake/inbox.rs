@@ -19,7 +19,8 @@ pub(crate) struct PendingBundle {
     pub(crate) note: Option<Vec<u8>>,
     pub(crate) accusations: Vec<Vec<u8>>,
     pub(crate) at: Mono,
-    /// Whether the accusations that arrived with these records are queued separately, and come later.
+    /// Whether the accusations that arrived with these records are queued separately, and come
+    /// later.
     pub(crate) is_partial: bool,
 }
 

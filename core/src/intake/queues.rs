@@ -48,7 +48,8 @@ impl Intake {
         self.accusations
     }
 
-    /// Returns a validator that checks records against the view, and defers the notes that exceed their rate.
+    /// Returns a validator that checks records against the view, and defers the notes that exceed
+    /// their rate.
     pub(crate) fn validator<'a>(
         &'a mut self,
         members: &'a Membership,
@@ -112,7 +113,8 @@ impl Intake {
         self.notes.is_frequent(owner, now)
     }
 
-    /// Counts a verified note before it is stored. Returns the notification if it is part of a flood (R24).
+    /// Counts a verified note before it is stored. Returns the notification if it is part of a
+    /// flood (R24).
     pub(crate) fn count_note(
         &mut self,
         note: &Note,
@@ -136,8 +138,8 @@ impl Intake {
         self.floods.on_accused(accusation.accused, accusation.epoch, accusation.accuser, now)
     }
 
-    /// Parses a will, and returns it if its signature is worth verifying (R21). Anyone can send these bytes, so
-    /// input that is rejected here causes no work and is not recorded.
+    /// Parses a will, and returns it if its signature is worth verifying (R21). Anyone can send
+    /// these bytes, so input that is rejected here causes no work and is not recorded.
     pub(crate) fn screen_will(
         &self,
         bytes: &[u8],

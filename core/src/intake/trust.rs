@@ -71,8 +71,8 @@ impl Trust {
         &self.root
     }
 
-    /// Replaces the trusted root (R18). `root` may have a new key, be a reissue of the current root, or differ only
-    /// in its information about the former root.
+    /// Replaces the trusted root (R18). `root` may have a new key, be a reissue of the current
+    /// root, or differ only in its information about the former root.
     pub(crate) fn set_root(&mut self, root: Root) -> RootChange {
         let has_new_key = root.key != self.root.key;
         let has_new_timing = root.params != self.root.params;
@@ -202,7 +202,8 @@ impl Trust {
         self.bad.order.len()
     }
 
-    /// Checks that the cached parameters are the root's, and that the cache of failures is consistent and bounded.
+    /// Checks that the cached parameters are the root's, and that the cache of failures is
+    /// consistent and bounded.
     pub(crate) fn assert_invariants(&self) {
         debug_assert_eq!(self.cluster, self.root.params, "the parameters are not the root's");
         debug_assert_eq!(

@@ -74,7 +74,8 @@ struct Peer {
     /// note or a link resets the backoff.
     next: Mono,
     backoff: Duration,
-    /// Time until which a member that has misbehaved is not dialled (R22). Only a link ends the penalty early.
+    /// Time until which a member that has misbehaved is not dialled (R22). Only a link ends the
+    /// penalty early.
     penalty_ends: Mono,
     /// Whether a demand has been neither met nor failed.
     is_demanded: bool,
@@ -120,7 +121,8 @@ impl Dialer {
         }
     }
 
-    /// Checks that the timers agree with the peers, and that each peer's state is within its limits.
+    /// Checks that the timers agree with the peers, and that each peer's state is within its
+    /// limits.
     pub(crate) fn assert_invariants(&self) {
         let deadlines = self.peers.iter().filter_map(|(id, peer)| Some((peer.deadline()?, *id)));
         debug_assert_eq!(self.timers, deadlines.collect(), "a dial timer disagrees with its peer");
@@ -234,7 +236,8 @@ impl Dialer {
         self.is_stopped = true;
     }
 
-    /// Returns the member's addresses, the proven one first, or the reason that it cannot be dialled.
+    /// Returns the member's addresses, the proven one first, or the reason that it cannot be
+    /// dialled.
     fn addrs_to_dial(
         &self,
         member: &MemberId,
@@ -347,15 +350,17 @@ impl Dialer {
             round.pending.remove(at);
             round.next_attempt = now;
 
-            // An address that this host cannot use says less about the member than any other result.
+            // An address that this host cannot use says less about the member than any other
+            // result.
             if round.error.is_none_or(|first| first == LinkError::Unroutable) {
                 round.error = Some(error);
             }
         });
     }
 
-    /// Handles a completed handshake in either direction, and returns `true` if this member wanted the link.
-    /// The intervals between rounds still apply, in case the peer closes every link at once.
+    /// Handles a completed handshake in either direction, and returns `true` if this member wanted
+    /// the link. The intervals between rounds still apply, in case the peer closes every link at
+    /// once.
     pub(crate) fn on_link_up(&mut self, member: MemberId) -> bool {
         if !self.peers.contains_key(&member) {
             return false;
@@ -370,8 +375,8 @@ impl Dialer {
         })
     }
 
-    /// Handles a signed answer from `addr`, which ends the backoff. That address cannot be a third party's,
-    /// because only the member has seen the probe's nonce.
+    /// Handles a signed answer from `addr`, which ends the backoff. That address cannot be a third
+    /// party's, because only the member has seen the probe's nonce.
     pub(crate) fn on_answer(&mut self, note: &Note, addr: SocketAddr, is_linked: bool, now: Mono) {
         if note.addrs().first() == Some(&addr) {
             self.proven.remove(&note.id());
@@ -391,8 +396,8 @@ impl Dialer {
         });
     }
 
-    /// Handles a note that replaces `previous`. It ends the backoff, but a failed address must still answer
-    /// a probe, so a stream of notes cannot direct handshakes at a third party.
+    /// Handles a note that replaces `previous`. It ends the backoff, but a failed address must
+    /// still answer a probe, so a stream of notes cannot direct handshakes at a third party.
     pub(crate) fn on_note(&mut self, note: &Note, previous: &Note, params: &Params) {
         let Some(peer) = self.peers.get_mut(&note.id()) else { return };
         peer.reset_backoff();
@@ -420,8 +425,8 @@ impl Dialer {
         self.update(member, |peer| peer.penalty_ends = now + DIAL_BACKOFF_MAX);
     }
 
-    /// Returns the number of rounds that have failed since the last link, although the member answered
-    /// probes at its address.
+    /// Returns the number of rounds that have failed since the last link, although the member
+    /// answered probes at its address.
     pub(crate) fn blocked(&self, member: &MemberId) -> u32 {
         self.peers.get(member).map_or(0, |peer| peer.blocked)
     }
@@ -436,7 +441,8 @@ impl Dialer {
         self.peers.get(member)?.error
     }
 
-    /// Forgets the members whose backoff and penalty have long ended, and those that have been removed.
+    /// Forgets the members whose backoff and penalty have long ended, and those that have been
+    /// removed.
     pub(crate) fn sweep(&mut self, members: &Membership, now: Mono) {
         if self.proven.len() > members.len() {
             self.proven.retain(|id, _| members.ix(id).is_some());

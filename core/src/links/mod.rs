@@ -25,7 +25,8 @@ use work::{MessageBudget, WorkBudget};
 
 /// Minimum lifetime of a new link in gossip times, even if it is not needed.
 pub(crate) const KEEP_GOSSIP_TIMES: u32 = 16;
-/// Time for which a link counts as in use, in gossip times. The event loop reports its calls about once per gossip time.
+/// Time for which a link counts as in use, in gossip times. The event loop reports its calls about
+/// once per gossip time.
 const IN_USE_GOSSIP_TIMES: u32 = 4;
 
 /// Silence after which a link gets a keep-alive at the next sweep, which is at most 18 s later
@@ -201,13 +202,14 @@ impl Links {
         self.links.get(member).is_some_and(|link| !link.is_accepted)
     }
 
-    /// Returns `true` if the local member has dialled the link to the peer, or has adopted it in place of a dial.
+    /// Returns `true` if the local member has dialled the link to the peer, or has adopted it in
+    /// place of a dial.
     pub(crate) fn is_dialed(&self, member: &MemberId) -> bool {
         self.links.get(member).is_some_and(|link| link.dialed)
     }
 
-    /// Records that the peer was reported up. Unless that evidence has just arrived on the link, the
-    /// link may have died while the peer was down, and is stale until it delivers something.
+    /// Records that the peer was reported up. Unless that evidence has just arrived on the link,
+    /// the link may have died while the peer was down, and is stale until it delivers something.
     pub(crate) fn on_reported_up(&mut self, member: &MemberId, now: Mono) {
         if let Some(link) = self.links.get_mut(member) {
             link.is_unproven = link.last_heard < now;
@@ -268,7 +270,8 @@ impl Links {
         self.links.get(member)?.generation
     }
 
-    /// Records the generation in a member's new note. Returns `true` if that makes its link outdated.
+    /// Records the generation in a member's new note. Returns `true` if that makes its link
+    /// outdated.
     pub(crate) fn on_note(&mut self, member: &MemberId, generation: u64) -> bool {
         let was_outdated = self.is_outdated(member);
         if let Some(link) = self.links.get_mut(member).filter(|link| link.generation.is_some()) {
@@ -277,7 +280,8 @@ impl Links {
         !was_outdated && self.is_outdated(member)
     }
 
-    /// Returns `true` if a note has shown that the link leads to an earlier generation of the member.
+    /// Returns `true` if a note has shown that the link leads to an earlier generation of the
+    /// member.
     pub(crate) fn is_outdated(&self, member: &MemberId) -> bool {
         self.outdated_by(member).is_some()
     }
@@ -363,9 +367,9 @@ impl Links {
         self.links.iter().filter(|(id, link)| !link.dialed && !neighbours.contains(id))
     }
 
-    /// Returns the least recently used of the links that count towards the limit, are still open, and are unused.
-    /// A new link that the application has not used comes last, because it probably serves a join.
-    /// Returns `None` if enough links are already closing to make room.
+    /// Returns the least recently used of the links that count towards the limit, are still open,
+    /// and are unused. A new link that the application has not used comes last, because it probably
+    /// serves a join. Returns `None` if enough links are already closing to make room.
     pub(crate) fn least_used(
         &self,
         neighbours: &IdSet,

@@ -1,5 +1,5 @@
-//! The probes that other components ask for: the monitor (R1, R38), the dialer (R24) and healing (R9).
-//! Their answers do not affect the observer's verdicts.
+//! The probes that other components ask for: the monitor (R1, R38), the dialer (R24) and healing
+//! (R9). Their answers do not affect the observer's verdicts.
 
 use super::{
     Context, Path,
@@ -36,7 +36,8 @@ impl DirectProbes {
         self.0.entry(member).or_default().push((probe, ctx.now.mono));
     }
 
-    /// Verifies an answer to one of these probes. Returns its signer, the probe's route and the round-trip time.
+    /// Verifies an answer to one of these probes. Returns its signer, the probe's route and the
+    /// round-trip time.
     pub(crate) fn on_answer(
         &mut self,
         answer: &Answer<'_>,
@@ -77,7 +78,8 @@ impl DirectProbes {
     }
 }
 
-/// Returns the time for which a probe is remembered. An answer that has waited in a deep queue still shows congestion.
+/// Returns the time for which a probe is remembered. An answer that has waited in a deep queue
+/// still shows congestion.
 fn retention(params: &Params) -> Duration {
     params.answer_age_max().max(params.congestion_memory())
 }

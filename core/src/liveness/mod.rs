@@ -331,7 +331,8 @@ impl Liveness {
         unchecked.filter_map(|id| members.ix(id)).any(|ix| !members.is_skippable(ix))
     }
 
-    /// Starts to tell the application about other members. Returns the notifications that describe the current view.
+    /// Starts to tell the application about other members. Returns the notifications that describe
+    /// the current view.
     pub(crate) fn open_view(&mut self, me: &MemberId, members: &Membership) -> Vec<Notification> {
         self.has_view = true;
 
@@ -384,7 +385,8 @@ impl Liveness {
         }
     }
 
-    /// Handles a response that has needed no relay, so that a monitor accuses the member again (R17).
+    /// Handles a response that has needed no relay, so that a monitor accuses the member again
+    /// (R17).
     pub(crate) fn on_reached_directly(&mut self, id: MemberId, now: Mono) {
         if self.relay(&id).is_some() {
             self.update(id, now, |subject, _| subject.on_reached_directly());

@@ -34,7 +34,8 @@ const DEPTH_MAX: usize = ANSWER_BATCH_MAX.ilog2() as usize;
 
 /// Size of an answer without a path: header, id, nonce, values, index and signature.
 const ANSWER_LEN_MIN: usize = 10 + 8 + 16 + 8 + 1 + Signed::SIGNATURE;
-/// Size of the largest answer. Probes are padded to this size, so that they cannot be used for amplification.
+/// Size of the largest answer. Probes are padded to this size, so that they cannot be used for
+/// amplification.
 const PROBE_LEN: usize = ANSWER_LEN_MIN + 16 * DEPTH_MAX;
 
 /// A parsed probe or answer.
@@ -94,8 +95,9 @@ impl<'a> Packet<'a> {
 impl ClusterParams {
     /// Returns `true` if `bytes` ask a member of this cluster to relay a probe (R17).
     ///
-    /// A socket that is bound to all interfaces also receives broadcast and multicast packets. Drop such a
-    /// request unless it was addressed to this host, or every member on the subnet would forward it.
+    /// A socket that is bound to all interfaces also receives broadcast and multicast packets. Drop
+    /// such a request unless it was addressed to this host, or every member on the subnet would
+    /// forward it.
     pub fn is_relay_request(&self, bytes: &[u8]) -> bool {
         matches!(Packet::parse(bytes, self), Some(Packet::Probe { observer: Some(_), .. }))
     }

@@ -56,8 +56,9 @@ struct LivenessCheck {
     /// Otherwise, the values of a previous generation would reappear (R33).
     generation: u64,
     addrs: Vec<SocketAddr>,
-    /// The member's relay and a random backup, which stay in use until the check ends. An attacker can displace the
-    /// remembered relay with a late answer, which would otherwise break every streak of answers (R14).
+    /// The member's relay and a random backup, which stay in use until the check ends. An attacker
+    /// can displace the remembered relay with a late answer, which would otherwise break every
+    /// streak of answers (R14).
     relays: BTreeSet<MemberId>,
     schedule: Schedule,
     outstanding: Vec<Matched>,
@@ -175,7 +176,8 @@ impl Prober {
     /// Returns the time at which an alarm may cause an audit. The next cooldown begins at that
     /// time.
     pub(super) fn reserve_alarm(&mut self, cooldown: Duration, now: Mono) -> Mono {
-        // A periodic audit may have replaced the audit that was reserved last, whose turn is then unused.
+        // A periodic audit may have replaced the audit that was reserved last, whose turn is then
+        // unused.
         let reserved = self.cooldown_until - cooldown;
         if reserved > now {
             return reserved;
@@ -238,14 +240,15 @@ impl Prober {
             routes.push(Route::Link);
         }
 
-        // An ordinary crash must put no load on relays, so an accused member gets further relays only if it depends
-        // on a relay, which may be an attacker. If the accusation does not make the member skippable, a reprobe tries
-        // them later.
+        // An ordinary crash must put no load on relays, so an accused member gets further relays
+        // only if it depends on a relay, which may be an attacker. If the accusation does not make
+        // the member skippable, a reprobe tries them later.
         let is_accused =
             ctx.members.ix(member).is_some_and(|ix| ctx.members.suspicion(ix).is_some());
         let needs_relays = self.relay.is_some() || !(is_decisive || is_accused);
 
-        // The backup takes part from the first round, because the budget may not last until the second train.
+        // The backup takes part from the first round, because the budget may not last until the
+        // second train.
         if let Some(relay) = self.relay
             && check.relays.len() < 2
         {

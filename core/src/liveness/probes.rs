@@ -45,8 +45,8 @@ impl Probes {
         &mut self.keep_alives
     }
 
-    /// Queues a probe of the local member for the next batch of answers. Returns `false` if the probe is ignored,
-    /// because it requires an answer from another generation (R10).
+    /// Queues a probe of the local member for the next batch of answers. Returns `false` if the
+    /// probe is ignored, because it requires an answer from another generation (R10).
     pub(crate) fn on_probe(&mut self, from: Path, challenge: Challenge, generation: u64) -> bool {
         let is_answerable = [ANY_GENERATION, generation].contains(&challenge.generation);
         if is_answerable {

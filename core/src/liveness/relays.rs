@@ -54,8 +54,8 @@ impl RelayChoice {
     }
 }
 
-/// Returns a random relay other than `excluded`. It is either a peer of the observer, or a successor
-/// of the target, which probably has a link to the target.
+/// Returns a random relay other than `excluded`. It is either a peer of the observer, or a
+/// successor of the target, which probably has a link to the target.
 pub(super) fn random(
     target: &MemberId,
     excluded: Option<MemberId>,

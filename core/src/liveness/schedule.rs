@@ -1,9 +1,10 @@
 //! Decides when a liveness check sends its probes, and when it gives up (R11).
 //!
-//! A healthy member must pass despite packet loss, and despite a pause as long as the patience. Against loss,
-//! the observer sends a *train* of [`TRAIN_ROUNDS`] rounds of probes. Against a pause, it repeats each round
-//! in a second train, at least the patience plus the max round-trip time later. One pause cannot touch both
-//! round trips, so it does not matter whether the paused member's socket keeps the probes.
+//! A healthy member must pass despite packet loss, and despite a pause as long as the patience.
+//! Against loss, the observer sends a *train* of [`TRAIN_ROUNDS`] rounds of probes. Against a
+//! pause, it repeats each round in a second train, at least the patience plus the max round-trip
+//! time later. One pause cannot touch both round trips, so it does not matter whether the paused
+//! member's socket keeps the probes.
 //!
 //! For example, Alice checks Carol with a patience of 2 s and a max round-trip time of 150 ms:
 //!
@@ -15,8 +16,9 @@
 //!
 //! If Carol is paused for the first 2 s, she still has all 14 rounds of the second train to answer.
 //!
-//! An observer that is short of CPU time stretches these intervals by a factor, its *slowdown* (R25).
-//! Otherwise, the probes of all observers would overflow the socket of a member that is equally slow.
+//! An observer that is short of CPU time stretches these intervals by a factor, its *slowdown*
+//! (R25). Otherwise, the probes of all observers would overflow the socket of a member that is
+//! equally slow.
 
 use crate::{
     Mono,
@@ -28,8 +30,8 @@ use core::time::Duration;
 
 #[derive(Clone, Debug)]
 pub(super) struct Schedule {
-    /// The time at which each round was actually sent. Later steps are timed from these, so that a late
-    /// observer does not shorten the time that the member has to answer.
+    /// The time at which each round was actually sent. Later steps are timed from these, so that a
+    /// late observer does not shorten the time that the member has to answer.
     sent: Vec<Mono>,
     /// The time of the next poll. During a slowdown, this may be before the next step is due.
     next: Mono,
@@ -95,8 +97,9 @@ impl Schedule {
             return None;
         }
 
-        // A stalled observer may have lost the answers to a full socket buffer, so it repeats the second
-        // train. It does so only once, or an observer that is always late would never detect a crash.
+        // A stalled observer may have lost the answers to a full socket buffer, so it repeats the
+        // second train. It does so only once, or an observer that is always late would never detect
+        // a crash.
         let is_late = now.since(self.next) > self.timeout;
         let has_sent_all = self.sent.len() == 2 * TRAIN_ROUNDS;
         let step = if has_sent_all && is_late && !self.has_repeated {
@@ -104,7 +107,8 @@ impl Schedule {
             self.sent.truncate(TRAIN_ROUNDS);
             Some(Step::Send)
         } else if now < self.due(params) {
-            // This is one of the early polls scheduled below, or the slowdown has risen since the last poll.
+            // This is one of the early polls scheduled below, or the slowdown has risen since the
+            // last poll.
             None
         } else if has_sent_all {
             Some(Step::Failed)
@@ -119,7 +123,8 @@ impl Schedule {
 
         self.next = self.due(params);
         if params.slowdown > 1 {
-            // Poll early, because the step becomes due sooner if the slowdown falls in the meantime.
+            // Poll early, because the step becomes due sooner if the slowdown falls in the
+            // meantime.
             self.next = self.next.min(now + params.gossip_time / 2);
         }
         step
@@ -133,8 +138,8 @@ impl Schedule {
         let spacing = params.probe_spacing.as_nanos() as u64;
         let tick = Mono((last.0 / spacing + u64::from(params.slowdown)).saturating_mul(spacing));
 
-        // Unlike `params.patience`, this difference keeps the longer value while the CA changes the patience.
-        // The checked member may not have seen the change yet (R18).
+        // Unlike `params.patience`, this difference keeps the longer value while the CA changes the
+        // patience. The checked member may not have seen the change yet (R18).
         let patience = params.rebuttal_timeout - params.push_time;
         let pause = (patience + params.max_round_trip) * params.slowdown.min(PAUSE_SLOWDOWN_MAX);
         let tick =
@@ -145,7 +150,8 @@ impl Schedule {
             None => tick,
             // Both trains have been sent, and the last round awaits its answer.
             Some(TRAIN_ROUNDS) => *last + params.max_round_trip * params.slowdown,
-            // The second train is being sent. No tolerated pause may cover both a round and its repetition.
+            // The second train is being sent. No tolerated pause may cover both a round and its
+            // repetition.
             Some(counterpart) => tick.max(self.sent[counterpart] + pause),
         }
     }
@@ -170,7 +176,8 @@ mod tests {
         }
     }
 
-    /// Any `TRAIN_ROUNDS` rounds suffice, whichever of them are lost, so losses need no enumeration.
+    /// Any `TRAIN_ROUNDS` rounds suffice, whichever of them are lost, so losses need no
+    /// enumeration.
     #[test]
     fn r11_a_train_escapes_every_pause_at_every_stall() {
         let params = Params::derive(&cluster(RINGS));

@@ -121,8 +121,8 @@ impl Liveness {
         }
     }
 
-    /// Returns `true` if the application receives this notification. Before the join, it learns nothing about the
-    /// state of other members.
+    /// Returns `true` if the application receives this notification. Before the join, it learns
+    /// nothing about the state of other members.
     pub(crate) fn should_report(&self, notification: &Notification, me: &MemberId) -> bool {
         let is_about_records = matches!(
             notification,

@@ -536,8 +536,8 @@ impl Subject {
         self.reprobe_at = Some(self.next_direct_reprobe(ctx.now.mono));
     }
 
-    /// Returns the time of the next such probe. The interval starts short and then doubles, because a full link or a
-    /// brief outage can also let a relay's answer arrive first.
+    /// Returns the time of the next such probe. The interval starts short and then doubles, because
+    /// a full link or a brief outage can also let a relay's answer arrive first.
     fn next_direct_reprobe(&self, now: Mono) -> Mono {
         let relayed_for = now.since(self.relayed_since.unwrap_or(now));
         now + relayed_for.clamp(REPROBE_DELAY, DIRECT_REPROBE_DELAY)

@@ -48,7 +48,8 @@ pub(crate) enum ValidityChange {
     Expired,
     /// The certificate is valid again, and the view needs no sync.
     Resumed,
-    /// The certificate was renewed after its expiry. Call [`LocalMember::on_rejoined`] once the view is synced.
+    /// The certificate was renewed after its expiry. Call [`LocalMember::on_rejoined`] once the
+    /// view is synced.
     Renewed,
 }
 
@@ -109,7 +110,8 @@ impl LocalMember {
     /// Refills the budget of signatures at the start of an input. `spent` is the number of
     /// signatures that this input has already caused.
     pub(crate) fn refill_signatures(&mut self, spent: u32) {
-        // One signature is reserved for the local note, so that accusations cannot delay a rebuttal.
+        // One signature is reserved for the local note, so that accusations cannot delay a
+        // rebuttal.
         self.signatures_left = SIGNS_PER_INPUT - 1 - spent;
     }
 
@@ -117,7 +119,8 @@ impl LocalMember {
         self.signatures_left > 0
     }
 
-    /// Signs an accusation against the stored note of `accused`, unless the current input has used up its budget.
+    /// Signs an accusation against the stored note of `accused`, unless the current input has used
+    /// up its budget.
     pub(crate) fn sign_accusation(
         &mut self,
         accused: Ix,
@@ -204,7 +207,8 @@ impl LocalMember {
             (Validity::Valid | Validity::Renewed(_), true) => {
                 (Validity::Expired(until), ValidityChange::Expired)
             }
-            // If the certificate is the same, only the local clock was wrong. A newcomer syncs anyway.
+            // If the certificate is the same, only the local clock was wrong. A newcomer syncs
+            // anyway.
             (Validity::Expired(previous), false) if previous == until || !has_joined => {
                 (Validity::Valid, ValidityChange::Resumed)
             }

@@ -514,10 +514,11 @@ impl Membership {
 
     /// Checks this component's invariants in debug builds. Call it at the end of a turn.
     ///
-    /// The rings, the expiry timers and the hash tree cover the members in the roster. No accusation
-    /// is waiting to be re-evaluated, and exactly the suspects have a rebuttal timer. Takes time
-    /// linear in the accusations against suspects, and compares only sizes for all other members.
-    /// The validity of accusations is checked whenever they change, in `accusations::oracle`.
+    /// The rings, the expiry timers and the hash tree cover the members in the roster. No
+    /// accusation is waiting to be re-evaluated, and exactly the suspects have a rebuttal timer.
+    /// Takes time linear in the accusations against suspects, and compares only sizes for all other
+    /// members. The validity of accusations is checked whenever they change, in
+    /// `accusations::oracle`.
     pub(crate) fn assert_invariants(&self) {
         self.records.assert_invariants();
         self.tree.assert_invariants(self.records.roster());

@@ -2,8 +2,8 @@
 
 use alloc::{sync::Arc, vec::Vec};
 
-/// Maximum chunk length; longer chunks are split. Modifying a shared set copies one chunk and the list of
-/// chunks.
+/// Maximum chunk length; longer chunks are split. Modifying a shared set copies one chunk and the
+/// list of chunks.
 const CHUNK_MAX: usize = if cfg!(test) { 8 } else { 64 };
 /// Minimum chunk length; shorter chunks are merged with the next chunk.
 const CHUNK_MIN: usize = CHUNK_MAX / 4;

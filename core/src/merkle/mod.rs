@@ -31,8 +31,8 @@ pub struct Trie {
     root: Node,
 }
 
-/// Deduplicates chunks across all members in a process, so that each chunk is hashed once. Leaf hashes
-/// must depend on the ids. The default implementation stores nothing.
+/// Deduplicates chunks across all members in a process, so that each chunk is hashed once. Leaf
+/// hashes must depend on the ids. The default implementation stores nothing.
 pub trait ChunkStore {
     /// Returns the stored chunk that equals `chunk`, if any.
     fn find_chunk(&self, _chunk: &Chunk) -> Option<Arc<Chunk>> {

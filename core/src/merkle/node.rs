@@ -1,8 +1,8 @@
-//! In-memory trie: 16-way inner nodes above chunks of at most [`CHUNK_MAX`] entries, all shared through
-//! `Arc`.
+//! In-memory trie: 16-way inner nodes above chunks of at most [`CHUNK_MAX`] entries, all shared
+//! through `Arc`.
 //!
-//! Chunks are longer than buckets, which reduces the node count. Hashes inside a chunk are computed on
-//! demand. Digests are independent of chunk boundaries.
+//! Chunks are longer than buckets, which reduces the node count. Hashes inside a chunk are computed
+//! on demand. Digests are independent of chunk boundaries.
 
 use super::{ChunkStore, Prefix, prefix::nibble};
 use crate::{
@@ -15,8 +15,8 @@ use alloc::{boxed::Box, sync::Arc, vec::Vec};
 
 /// Maximum number of members in a bucket. Part of the wire format, because digests depend on it.
 pub(super) const BUCKET: usize = 16;
-/// Maximum number of entries in a chunk. Rehashing a chunk takes less than 10 µs, and the smallest chunks
-/// after a split average 8 entries, which keeps the overhead low. Tests use a lower limit.
+/// Maximum number of entries in a chunk. Rehashing a chunk takes less than 10 µs, and the smallest
+/// chunks after a split average 8 entries, which keeps the overhead low. Tests use a lower limit.
 pub(super) const CHUNK_MAX: usize = if cfg!(test) { 34 } else { 128 };
 /// Entry count at which an inner node collapses into a chunk. Well below [`CHUNK_MAX`], so that a
 /// flapping member does not cause repeated splits and merges.

@@ -35,7 +35,8 @@ struct Deferred {
     /// The cost of each message, oldest first.
     costs: VecDeque<usize>,
     total: usize,
-    /// Number of the oldest messages whose link has ended. Their responses would confirm the wrong messages.
+    /// Number of the oldest messages whose link has ended. Their responses would confirm the wrong
+    /// messages.
     orphans: usize,
 }
 
@@ -78,8 +79,8 @@ impl IncomingMessages {
         Ok(())
     }
 
-    /// Returns the sender's next complete message, unless it must wait. If the caller `defers` the response,
-    /// [`IncomingMessages::end_deferred`] must follow.
+    /// Returns the sender's next complete message, unless it must wait. If the caller `defers` the
+    /// response, [`IncomingMessages::end_deferred`] must follow.
     pub(crate) fn pop(&mut self, from: &MemberId, defers: bool) -> Option<Vec<u8>> {
         // Responses go out in order. The application holds at most one window, even across links.
         let must_wait = |deferred: &Deferred| !defers || deferred.total >= MESSAGE_WINDOW;
@@ -102,7 +103,8 @@ impl IncomingMessages {
         Some(message)
     }
 
-    /// Removes the sender's oldest deferred message. Returns `true` if its link awaits the response.
+    /// Removes the sender's oldest deferred message. Returns `true` if its link awaits the
+    /// response.
     pub(crate) fn end_deferred(&mut self, from: &MemberId) -> bool {
         let Some(deferred) = self.deferred.get_mut(from) else { return false };
         deferred.total -= deferred.costs.pop_front().unwrap_or(0);

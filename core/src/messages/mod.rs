@@ -43,7 +43,8 @@ const fn cost(len: usize) -> usize {
     len + MESSAGE_OVERHEAD
 }
 
-/// Returns `true` if messages are accepted from an authenticated peer that has this `state` in the local view.
+/// Returns `true` if messages are accepted from an authenticated peer that has this `state` in the
+/// local view.
 pub(crate) fn accepts_from(
     peer: &MemberId,
     state: Option<State>,
@@ -216,8 +217,8 @@ impl Messages {
         self.incoming.set_inbox(inbox)
     }
 
-    /// Delivers or refuses those complete messages of one sender that need not wait. Returns `false`
-    /// if the sender is not reading its responses.
+    /// Delivers or refuses those complete messages of one sender that need not wait. Returns
+    /// `false` if the sender is not reading its responses.
     pub(crate) fn deliver(&mut self, from: MemberId, is_member: bool, out: &mut Outbox) -> bool {
         let is_accepted = self.incoming.inbox() != Inbox::Closed && is_member;
         let defers = is_accepted && self.incoming.inbox() == Inbox::Manual;
@@ -269,8 +270,8 @@ impl Messages {
     /// Checks this component's invariants in debug builds. Call it at the end of a turn.
     ///
     /// The cached costs agree with the messages, no peer occupies more than one window in any
-    /// buffer, and complete messages wait only for the application. Takes time linear in the number of
-    /// links and of unanswered messages.
+    /// buffer, and complete messages wait only for the application. Takes time linear in the number
+    /// of links and of unanswered messages.
     pub(crate) fn assert_invariants(&self) {
         self.outgoing.assert_invariants();
         self.incoming.assert_invariants();

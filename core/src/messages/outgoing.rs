@@ -64,8 +64,8 @@ struct Channel {
 }
 
 impl OutgoingMessages {
-    /// Returns `true` if another message to `to` can be accepted. Queued messages share the window with those in
-    /// flight, because they may follow on the same link.
+    /// Returns `true` if another message to `to` can be accepted. Queued messages share the window
+    /// with those in flight, because they may follow on the same link.
     pub(crate) fn has_capacity(&self, to: &MemberId) -> bool {
         let in_flight = self.channels.get(to).map_or(0, |channel| channel.cost);
         let queued = self.queued.get(to).map_or(0, |queue| queue.cost);

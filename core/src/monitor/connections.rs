@@ -135,7 +135,8 @@ impl Monitor {
                 break;
             }
 
-            // Two members can be each other's successors on different rings. The lower id then dials first.
+            // Two members can be each other's successors on different rings. The lower id then
+            // dials first.
             if member < self.me && self.schedule.is_reachable && self.follows(&member, members) {
                 dialer.let_peer_dial(member, now + params.stretch(params.gossip_time));
             }
@@ -143,8 +144,8 @@ impl Monitor {
         }
     }
 
-    /// Pings the linked members whose round-trip time is unknown. Until it is measured, they get the
-    /// longest timeout and delay.
+    /// Pings the linked members whose round-trip time is unknown. Until it is measured, they get
+    /// the longest timeout and delay.
     fn ping_unmeasured(&mut self, out: &Outbox, now: Mono) {
         let unmeasured =
             self.targets.iter().filter(|(_, target)| !target.is_measured() && target.is_idle());

@@ -1,9 +1,10 @@
-//! Finds out whether the local host loses packets on all of its paths, so that it can drain itself (R38).
+//! Finds out whether the local host loses packets on all of its paths, so that it can drain itself
+//! (R38).
 //!
 //! Lost pings only start a *check*, because they are too few to judge each path. The check probes
-//! every monitored member once per round, and keeps a score for each path: an answer adds one, and a lost probe
-//! subtracts one. At 80 % loss, all scores fall to the limit within a few rounds. Without loss, one score rises to
-//! the limit, and that single good path is a veto.
+//! every monitored member once per round, and keeps a score for each path: an answer adds one, and
+//! a lost probe subtracts one. At 80 % loss, all scores fall to the limit within a few rounds.
+//! Without loss, one score rises to the limit, and that single good path is a veto.
 //!
 //! ```text
 //!  healthy ── 10 of 20 pings lost ───► checking ── all paths bad ─► lossy
@@ -11,8 +12,9 @@
 //!     ▲────────────── a score of 14 on one path ──────────────────────┘
 //! ```
 //!
-//! A full link loses packets too, but its queue delays the answers that get through. A host is therefore lossy only
-//! if most answers were prompt. That also excludes a partition, which lets no answer through.
+//! A full link loses packets too, but its queue delays the answers that get through. A host is
+//! therefore lossy only if most answers were prompt. That also excludes a partition, which lets no
+//! answer through.
 
 use super::statistics::RecentPings;
 use crate::{MemberId, Mono, Rng, limits::TRAIN_ROUNDS, params::Params};
@@ -21,13 +23,15 @@ use core::time::Duration;
 
 /// Number of misses, among the latest pings to all monitored members, that starts a check.
 const CHECK_MISSES: u32 = RecentPings::LEN / 2;
-/// Score at which a path is good or, if negative, bad. A path that loses 75 % of its probes passes as good once in
-/// 6,000 checks. One with the tolerated loss of 20 % in each direction fails once in a hundred.
+/// Score at which a path is good or, if negative, bad. A path that loses 75 % of its probes passes
+/// as good once in 6,000 checks. One with the tolerated loss of 20 % in each direction fails once
+/// in a hundred.
 const SCORE_MAX: i32 = 8;
-/// Number of rounds after which a check ends without a verdict, so that no peer can keep it open. At 80 % loss, all of 35
-/// paths are bad after about 30 rounds.
+/// Number of rounds after which a check ends without a verdict, so that no peer can keep it open.
+/// At 80 % loss, all of 35 paths are bad after about 30 rounds.
 const CHECK_ROUNDS_MAX: u32 = 64;
-/// Number of probes after which a check ends if most of them were answered, because some path must then be good.
+/// Number of probes after which a check ends if most of them were answered, because some path must
+/// then be good.
 const EARLY_VETO_PROBES: u32 = 16;
 /// Delay beyond a path's baseline that shows a queue.
 const QUEUE_DELAY: Duration = Duration::from_millis(15);
@@ -35,7 +39,8 @@ const QUEUE_DELAY: Duration = Duration::from_millis(15);
 const RECOVERY_PATHS: usize = 2;
 /// A member does not drain itself if one live member in this many is already draining.
 const DRAINING_SHARE: usize = 10;
-/// Number of rounds during which a lossy member yields to others that have begun to drain at the same time.
+/// Number of rounds during which a lossy member yields to others that have begun to drain at the
+/// same time.
 const RACE_ROUNDS: u32 = 64;
 
 /// The judgement of the local host's paths.
@@ -209,8 +214,8 @@ mod tests {
 
     const NOBODY: Drained = Drained { total: 0, lower: 0, members: 12 };
 
-    /// Runs 100 rounds among 11 monitored members, all of whose pings are missed. `answer` returns the delay of a
-    /// member's answer in a round, or `None` if it is lost.
+    /// Runs 100 rounds among 11 monitored members, all of whose pings are missed. `answer` returns
+    /// the delay of a member's answer in a round, or `None` if it is lost.
     fn run(detector: &mut LossDetector, drained: Drained, answer: impl Fn(u8, u8) -> Option<u64>) {
         let params = Params::derive(&cluster(RINGS));
         let mut rng = RngSeed([1; 32]).rng();

@@ -17,8 +17,9 @@
 //! third of all idle traffic. If the transport does not report acknowledgements, pings request
 //! pongs.
 //!
-//! **Late is not lost.** A ping that times out starts a train either way, but counts as lost only if no response shows
-//! that round trips have outgrown its timeout. [`paths`] finds out whether late responses are due to congestion.
+//! **Late is not lost.** A ping that times out starts a train either way, but counts as lost only
+//! if no response shows that round trips have outgrown its timeout. [`paths`] finds out whether
+//! late responses are due to congestion.
 //!
 //! **Overload.** An accusation is delayed by up to one patience after signs of overload
 //! ([`backoff`]), and while many members are unresponsive or suspected at the same time. To find
@@ -285,7 +286,8 @@ impl Monitor {
                 Due::Nothing => {}
                 Due::Ping => return Some(Step::Ping(id)),
                 Due::Round(round) => {
-                    // Witnesses are pinged ahead of the accusation, because their silence delays it.
+                    // Witnesses are pinged ahead of the accusation, because their silence delays
+                    // it.
                     if round == WITNESS_ROUND {
                         self.ping_witnesses(params, now.mono);
                     }
@@ -317,8 +319,8 @@ impl Monitor {
         }
     }
 
-    /// Returns the delay that signs of overload put between the first miss and an accusation, at most the
-    /// patience (R1).
+    /// Returns the delay that signs of overload put between the first miss and an accusation, at
+    /// most the patience (R1).
     fn accusation_delay(&self, accused: &MemberId, params: &Params, now: Mono) -> Duration {
         if !self.is_silent(accused) {
             return Duration::ZERO;
@@ -331,7 +333,8 @@ impl Monitor {
         }
     }
 
-    /// Returns `true` if many members other than `accused` are silent or suspected, which suggests a common cause.
+    /// Returns `true` if many members other than `accused` are silent or suspected, which suggests
+    /// a common cause.
     fn has_common_cause(&self, accused: Option<&MemberId>) -> bool {
         let others = self.targets.iter().filter(|(id, _)| Some(*id) != accused);
         let silent = others.filter(|(_, target)| target.is_silent()).count();
@@ -396,8 +399,8 @@ impl Monitor {
         (true, (!ping.is_acked).then_some(rtt))
     }
 
-    /// Handles an acknowledgement of a ping or of any later data. Returns `true` if it is the first response to a
-    /// ping.
+    /// Handles an acknowledgement of a ping or of any later data. Returns `true` if it is the first
+    /// response to a ping.
     pub(crate) fn on_acked(
         &mut self,
         id: &MemberId,
@@ -418,8 +421,8 @@ impl Monitor {
         is_response
     }
 
-    /// Handles a pong or an acknowledgement. Returns `true` if it shows that the member is alive. An on-path attacker
-    /// may have withheld an old one in order to release it after a crash.
+    /// Handles a pong or an acknowledgement. Returns `true` if it shows that the member is alive.
+    /// An on-path attacker may have withheld an old one in order to release it after a crash.
     fn on_link_response(
         &mut self,
         id: &MemberId,
@@ -436,8 +439,9 @@ impl Monitor {
         is_recent
     }
 
-    /// Returns `true` if an acknowledgement is a sufficient response to the next ping. After a miss, a lost ping or a
-    /// late response, a pong is also requested, because only a pong tells a late ping from a lost one for certain.
+    /// Returns `true` if an acknowledgement is a sufficient response to the next ping. After a
+    /// miss, a lost ping or a late response, a pong is also requested, because only a pong tells a
+    /// late ping from a lost one for certain.
     fn is_acked(&self, id: &MemberId) -> bool {
         let is_in_doubt =
             self.is_silent(id) || self.recent_pings(id).missed() > 0 || self.paths.needs_reply(id);
@@ -469,7 +473,8 @@ impl Monitor {
         }
     }
 
-    /// Compares a round trip with the baseline of its path, if the member is monitored or has been (R25).
+    /// Compares a round trip with the baseline of its path, if the member is monitored or has been
+    /// (R25).
     fn measure_path(
         &mut self,
         id: &MemberId,

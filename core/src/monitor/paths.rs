@@ -1,31 +1,35 @@
-//! Tells the time that a packet spends in queues from the time that its path always takes (R25, R38).
+//! Tells the time that a packet spends in queues from the time that its path always takes (R25,
+//! R38).
 //!
-//! The *baseline* of a path is its shortest round trip. A response is *late* if it exceeds the baseline by half the
-//! gossip time, so a member that is always far away is never late. The network is *congested* while the responses of
-//! two members keep being late. One member proves nothing, because it may be an attacker.
+//! The *baseline* of a path is its shortest round trip. A response is *late* if it exceeds the
+//! baseline by half the gossip time, so a member that is always far away is never late. The network
+//! is *congested* while the responses of two members keep being late. One member proves nothing,
+//! because it may be an attacker.
 //!
-//! A route can become longer, so the baseline rises while the path loses no ping. A queue must not pass for a route
-//! when the member decides whether to drain itself, so that decision has a more cautious baseline of its own.
+//! A route can become longer, so the baseline rises while the path loses no ping. A queue must not
+//! pass for a route when the member decides whether to drain itself, so that decision has a more
+//! cautious baseline of its own.
 
 use crate::{MemberId, Mono, limits::CONGESTION_SLOWDOWN, params::Params, util::id_map::IdMap};
 use core::time::Duration;
 
 /// Number of consecutive round trips whose minimum becomes the new baseline.
 const BASELINE_SAMPLES: u32 = 4;
-/// Number of consecutive pings, to any members, that show that the local link does not overflow. If it loses a fifth
-/// of the pings, one such run in 7,000 is complete.
+/// Number of consecutive pings, to any members, that show that the local link does not overflow. If
+/// it loses a fifth of the pings, one such run in 7,000 is complete.
 const LOSSLESS_PINGS: u32 = 40;
-/// The most by which a longer route can explain a delay that accompanies heavy loss. A deeper queue therefore never
-/// passes for a lossy host (R38).
+/// The most by which a longer route can explain a delay that accompanies heavy loss. A deeper queue
+/// therefore never passes for a lossy host (R38).
 const ROUTE_CHANGE_MAX: Duration = Duration::from_millis(100);
 
-/// The paths to the monitored members, and to the skippable members that would otherwise be monitored. Congestion
-/// makes members skippable, and their baselines could not be measured again while it lasts.
+/// The paths to the monitored members, and to the skippable members that would otherwise be
+/// monitored. Congestion makes members skippable, and their baselines could not be measured again
+/// while it lasts.
 #[derive(Debug, Default)]
 pub(super) struct Paths {
     paths: IdMap<Path>,
-    /// Number of pings that have been answered since the loss of pings to two different members. A single member may
-    /// be lossy itself, or an attacker.
+    /// Number of pings that have been answered since the loss of pings to two different members. A
+    /// single member may be lossy itself, or an attacker.
     lossless_pings: u32,
     last_lost: Option<MemberId>,
     /// The two members that have most recently kept being late, the latest first.
@@ -72,7 +76,8 @@ struct Delay {
 }
 
 impl Paths {
-    /// Records a round trip. Returns `true` if it is the first late one, so that another is needed to confirm it.
+    /// Records a round trip. Returns `true` if it is the first late one, so that another is needed
+    /// to confirm it.
     pub(super) fn on_round_trip(
         &mut self,
         member: MemberId,
@@ -84,7 +89,8 @@ impl Paths {
         let path = self.paths.get_or_insert_with(member, || Path::new(rtt, params));
         path.update_baseline(rtt, self.lossless_pings >= LOSSLESS_PINGS, params, now);
 
-        // A member that has just paused, or is short of CPU time, reads all responses late, and is slow anyway.
+        // A member that has just paused, or is short of CPU time, reads all responses late, and is
+        // slow anyway.
         let excess = rtt - path.baseline;
         let is_late = excess > params.slow_rtt() && params.cpu_slowdown < CONGESTION_SLOWDOWN;
 
@@ -133,13 +139,15 @@ impl Paths {
         }
     }
 
-    /// If the network is congested, returns the time by which the responses of two members have been late.
+    /// If the network is congested, returns the time by which the responses of two members have
+    /// been late.
     pub(super) fn congestion(&self, params: &Params, now: Mono) -> Option<Duration> {
         let [Some(latest), Some(earlier)] = self.delays else { return None };
         (now < earlier.at + params.congestion_memory()).then(|| latest.excess.min(earlier.excess))
     }
 
-    /// Returns `true` if the member's latest response was late, and no reply has confirmed that yet.
+    /// Returns `true` if the member's latest response was late, and no reply has confirmed that
+    /// yet.
     pub(super) fn needs_reply(&self, member: &MemberId) -> bool {
         self.paths
             .get(member)
@@ -179,13 +187,15 @@ impl Path {
         self.lowest = self.lowest.min(rtt);
         self.unqueued = self.unqueued.min(rtt);
 
-        // The ping timeout cannot follow a round trip beyond the gossip time, so such a path needs the slowdown.
+        // The ping timeout cannot follow a round trip beyond the gossip time, so such a path needs
+        // the slowdown.
         if rtt > params.gossip_time {
             self.samples = 0;
             return;
         }
 
-        // Round trips that overlap, such as those of a pong and its acknowledgement, are one sample.
+        // Round trips that overlap, such as those of a pong and its acknowledgement, are one
+        // sample.
         if now.since(self.sampled) < rtt {
             return;
         }
@@ -213,8 +223,8 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    /// Measures a round trip of `rtt_ms` to the members 1 and 2, every five seconds during the given seconds. Returns
-    /// the congestion afterwards.
+    /// Measures a round trip of `rtt_ms` to the members 1 and 2, every five seconds during the
+    /// given seconds. Returns the congestion afterwards.
     fn measure(
         paths: &mut Paths,
         response: Response,

@@ -24,13 +24,14 @@ pub struct RoundTrip {
 }
 
 impl RoundTrip {
-    /// Returns the time that the next round trip may take. It rises at once, but falls slowly, because of jitter.
+    /// Returns the time that the next round trip may take. It rises at once, but falls slowly,
+    /// because of jitter.
     pub(super) fn expected(&self) -> Duration {
         self.last.max(self.mean)
     }
 
-    /// Returns `true` if the samples lie close to their `baseline`. A transport may report a smoothed estimate, which
-    /// stays high long after a pause, but falls with every sample.
+    /// Returns `true` if the samples lie close to their `baseline`. A transport may report a
+    /// smoothed estimate, which stays high long after a pause, but falls with every sample.
     fn is_steady(&self, baseline: Duration) -> bool {
         self.count >= DISTANT_SAMPLES && self.mean < baseline + baseline / 5
     }
@@ -50,8 +51,8 @@ impl RoundTrip {
 
 /// The outcomes of the last [`RecentPings::LEN`] pings to a member.
 ///
-/// A ping that is answered late is not a miss here. Retries are not counted, so an outage is a single miss, however
-/// long it lasts. Several misses therefore indicate packet loss.
+/// A ping that is answered late is not a miss here. Retries are not counted, so an outage is a
+/// single miss, however long it lasts. Several misses therefore indicate packet loss.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RecentPings {
     /// One bit per ping, set if it was missed. The lowest bit is the latest ping.
@@ -125,7 +126,8 @@ impl Monitor {
         self.targets.get(id).is_some_and(Target::is_silent)
     }
 
-    /// Notifies the application if a round trip is too long for the cluster's gossip time or preset (R5).
+    /// Notifies the application if a round trip is too long for the cluster's gossip time or preset
+    /// (R5).
     pub(crate) fn report_if_slow(
         &mut self,
         peer: MemberId,

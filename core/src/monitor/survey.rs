@@ -1,8 +1,8 @@
 //! Works out from the rings whom the local member pings, gossips with and must accuse (R1, R6).
 //!
-//! Each ring is scanned outwards from the local member. Skippable members are passed over. A suspected
-//! member, which is validly accused but still has time to rebut, is included but does not end the scan: if it
-//! has crashed, nobody else on that ring is monitoring its successor.
+//! Each ring is scanned outwards from the local member. Skippable members are passed over. A
+//! suspected member, which is validly accused but still has time to rebut, is included but does not
+//! end the scan: if it has crashed, nobody else on that ring is monitoring its successor.
 //!
 //! For example, Alice scans a ring on which these members follow her:
 //!
@@ -28,7 +28,8 @@ use alloc::{collections::BTreeMap, vec::Vec};
 pub(super) struct Survey {
     /// The members to monitor.
     pub(super) monitored: BTreeMap<Ix, Assignment>,
-    /// The accusations to sign so that crashed members stay skippable (R6), as (accused, ring) pairs.
+    /// The accusations to sign so that crashed members stay skippable (R6), as (accused, ring)
+    /// pairs.
     pub(super) pending_accusations: Vec<(Ix, u8)>,
     /// The closest predecessors and successors that are not skippable, and any accused members in
     /// between, sorted.
@@ -46,13 +47,14 @@ pub(super) struct Survey {
 pub(super) struct Assignment {
     /// The enabled rings on which the member is monitored.
     pub(super) rings: Mask,
-    /// Whether the member follows an accused or skippable member on one of those rings. It may then have gone
-    /// unmonitored, so its first ping is brought forward.
+    /// Whether the member follows an accused or skippable member on one of those rings. It may then
+    /// have gone unmonitored, so its first ping is brought forward.
     pub(super) follows_suspect: bool,
 }
 
 impl Survey {
-    /// Scans each ring in both directions, up to the first member that is neither skippable nor accused.
+    /// Scans each ring in both directions, up to the first member that is neither skippable nor
+    /// accused.
     pub(super) fn new(members: &Membership, me: &MemberId) -> Self {
         let mut survey = Self::default();
         for ring in 0..members.params().rings {
@@ -71,7 +73,8 @@ impl Survey {
         let is_gossip_ring = ring < members.params().gossip_rings();
         // Whether an accused or skippable member has been passed.
         let mut follows_suspect = false;
-        // Whether all members passed so far are skippable. Only then would an accusation be valid (R2).
+        // Whether all members passed so far are skippable. Only then would an accusation be valid
+        // (R2).
         let mut is_closest = true;
 
         for ix in members.successors(ring, me) {
@@ -100,8 +103,8 @@ impl Survey {
             if !members.is_suspected(ix) {
                 return;
             }
-            // The suspect may have crashed together with its successor. Pinging that successor now finds the
-            // second crash without waiting for the suspect's rebuttal timeout (R1).
+            // The suspect may have crashed together with its successor. Pinging that successor now
+            // finds the second crash without waiting for the suspect's rebuttal timeout (R1).
             mark!(R1Past);
             follows_suspect = true;
             is_closest = false;
@@ -133,10 +136,10 @@ impl Survey {
 
 /// Returns `true` if a skippable member needs another accusation, and `ring` is to supply it (R6).
 ///
-/// A newcomer that lands between accuser and accused invalidates an accusation, so the cluster keeps
-/// [`SUPPORTS`] of them. The missing ones go on the lowest enabled rings that have none, which lets the
-/// monitors agree without messages. If Bob has enabled all rings and is validly accused only on ring 4, his
-/// monitors on rings 0 and 1 accuse him.
+/// A newcomer that lands between accuser and accused invalidates an accusation, so the cluster
+/// keeps [`SUPPORTS`] of them. The missing ones go on the lowest enabled rings that have none,
+/// which lets the monitors agree without messages. If Bob has enabled all rings and is validly
+/// accused only on ring 4, his monitors on rings 0 and 1 accuse him.
 fn needs_accusation(members: &Membership, ix: Ix, ring: u8) -> bool {
     let Some(suspicion) = members.suspicion(ix) else { return false };
     let mask = members.peer(ix).note.mask();

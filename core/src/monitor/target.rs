@@ -375,7 +375,8 @@ impl Target {
         }
     }
 
-    /// Pings the member again soon, to measure its loss. A sample must be over before the next turn, even if it is late.
+    /// Pings the member again soon, to measure its loss. A sample must be over before the next
+    /// turn, even if it is late.
     fn plan_sample(&mut self, params: &Params, now: Mono) {
         let at = now + params.ping_period;
         if at + self.timeout(params) * 2 < self.turn {
@@ -393,8 +394,9 @@ impl Target {
 
     // ---- statistics ----
 
-    /// Records the round trip of a pong or an acknowledgement. If a missed ping was merely late, this is its
-    /// response. A shorter round trip belongs to a later packet, so the ping counts as lost.
+    /// Records the round trip of a pong or an acknowledgement. If a missed ping was merely late,
+    /// this is its response. A shorter round trip belongs to a later packet, so the ping counts as
+    /// lost.
     pub(super) fn on_link_round_trip(&mut self, rtt: Duration) {
         self.round_trip.add(rtt);
         if let Some(timeout) = self.missed.take() {
@@ -402,8 +404,8 @@ impl Target {
         }
     }
 
-    /// Records the round trip of a probe. A prompt answer does not show that a missed ping was lost, because the
-    /// probe may have overtaken the ping.
+    /// Records the round trip of a probe. A prompt answer does not show that a missed ping was
+    /// lost, because the probe may have overtaken the ping.
     pub(super) fn on_probe_round_trip(&mut self, rtt: Duration) {
         // A member that has never responded to a ping may still be starting.
         if self.is_silent() && self.is_measured() {
@@ -424,7 +426,8 @@ impl Target {
         self.outcome.take()
     }
 
-    /// Returns `true` if a missed ping has not been counted, because it may still turn out to be late.
+    /// Returns `true` if a missed ping has not been counted, because it may still turn out to be
+    /// late.
     pub(super) fn has_uncounted_miss(&self) -> bool {
         self.missed.is_some()
     }

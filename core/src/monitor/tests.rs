@@ -59,7 +59,8 @@ impl Fixture {
         steps
     }
 
-    /// Returns the time from the first unanswered ping to the accusation, and the numbers of pings and rounds.
+    /// Returns the time from the first unanswered ping to the accusation, and the numbers of pings
+    /// and rounds.
     fn accuse(&mut self) -> (Duration, usize, usize) {
         let steps = self.run_until(|_, steps| matches!(steps.last(), Some((_, Step::Accuse(_)))));
         let count = |kind| steps.iter().filter(|(_, step)| *step == kind).count();

@@ -1,4 +1,5 @@
-//! Routes the passing of time and the peers' clocks to the [`HostHealth`](crate::host::HostHealth) (R20, R25).
+//! Routes the passing of time and the peers' clocks to the [`HostHealth`](crate::host::HostHealth)
+//! (R20, R25).
 
 use super::Protocol;
 use crate::{
@@ -9,7 +10,8 @@ use crate::{
 use core::time::Duration;
 
 impl Protocol {
-    /// Warns if `input` shows that the event loop breaks its contract. Call this before the time advances.
+    /// Warns if `input` shows that the event loop breaks its contract. Call this before the time
+    /// advances.
     pub(super) fn report_mistake(&mut self, input: &Input<'_>, now: Now) {
         let slowdown = self.membership.params().cpu_slowdown;
         let mistake =

@@ -69,7 +69,8 @@ impl Protocol {
                     self.bootstrap.on_link_down(&member, &self.membership, &mut self.rng, now);
                 }
                 DialEvent::DemandFailed(member, error) => {
-                    // Attackers may be hiding the crash of a member that the application uses (R15).
+                    // Attackers may be hiding the crash of a member that the application uses
+                    // (R15).
                     if self.has_waiters(&member) {
                         self.audit_members(&[member.prefix()], now);
                     }

@@ -27,7 +27,8 @@ impl Protocol {
         true
     }
 
-    /// Keeps an outdated link if a pong answers its keep-alive. Anything else may have been sent before the process ended.
+    /// Keeps an outdated link if a pong answers its keep-alive. Anything else may have been sent
+    /// before the process ended.
     pub(super) fn keep_outdated_link(&mut self, peer: MemberId, pong: &Datagram, now: Mono) {
         if self.links.outdated_by(&peer) == Some(pong.token) {
             self.links.clear_outdated(&peer);
@@ -43,7 +44,8 @@ impl Protocol {
 
         let has_started = self.probes.keep_alives().start(peer, self.membership.params(), now);
         if has_started {
-            // No ping from before the link became outdated can have had the new generation as its token.
+            // No ping from before the link became outdated can have had the new generation as its
+            // token.
             let token = self.links.outdated_by(&peer).unwrap_or(0);
             self.send_datagram(peer, Kind::Ping, token);
         }
@@ -106,10 +108,12 @@ impl Protocol {
         }
     }
 
-    /// Closes the link to a member if its new note shows that the link leads to an earlier generation.
+    /// Closes the link to a member if its new note shows that the link leads to an earlier
+    /// generation.
     ///
-    /// A link that is in use is closed only if the first ping of a keep-alive times out.
-    /// The process may still be running, because a note from before the loss of its disk can look newer (R19).
+    /// A link that is in use is closed only if the first ping of a keep-alive times out. The
+    /// process may still be running, because a note from before the loss of its disk can look newer
+    /// (R19).
     pub(super) fn end_outdated_link(&mut self, note: &Note) {
         let member = note.id();
         if !self.links.on_note(&member, note.generation()) {

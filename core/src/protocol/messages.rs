@@ -18,9 +18,11 @@ impl Protocol {
         self.messages.admit(self.recipient(*to), len, &self.out)
     }
 
-    /// Closes a link once both sides have agreed to, and the messages in both directions have been answered.
+    /// Closes a link once both sides have agreed to, and the messages in both directions have been
+    /// answered.
     ///
-    /// This has no timeout. A peer that is slow to agree may only be pausing, and a dead link fails its keep-alive.
+    /// This has no timeout. A peer that is slow to agree may only be pausing, and a dead link fails
+    /// its keep-alive.
     pub(super) fn drain_link(&mut self, peer: MemberId) {
         self.messages.outgoing().drain(peer, false);
         self.poll_drain(peer);

@@ -78,12 +78,14 @@ use view::View;
 /// - After each input, call [`Protocol::poll_action`] until it returns [`Action::Wait`], which
 ///   carries the next deadline. Stopping early loses no actions: later ones are appended to the
 ///   queue.
-/// - At that deadline, send [`Input::Wake`], even while other inputs arrive: only `Wake` reports a crash.
-///   An early wake-up has no effect. Late ones slow down the timers that judge peers, within a bound (R25).
+/// - At that deadline, send [`Input::Wake`], even while other inputs arrive: only `Wake` reports a
+///   crash. An early wake-up has no effect. Late ones slow down the timers that judge peers, within
+///   a bound (R25).
 /// - If the queues are full, packets and commands are rejected with [`Refused::Backpressure`] and
 ///   have no effect. Keep the bytes, drain the actions, and stop reading that lane for a while.
 ///   `Wake`, `DialFailed` and `LinkDown` are never rejected.
-/// - No input causes a panic. The only other error that peers can cause is [`Refused::InvalidPacket`].
+/// - No input causes a panic. The only other error that peers can cause is
+///   [`Refused::InvalidPacket`].
 ///
 /// The same configuration, identity, persisted state, seed and inputs produce the same actions, bit
 /// for bit.
@@ -200,8 +202,8 @@ impl Protocol {
         let is_reachable = !addrs.is_empty();
         let mut own = LocalNote::new(id, (addrs, tags), cluster.rings, stored.epoch_ceiling, mono);
 
-        // Peers have moved the work of a member that has left, so they can wait until it has joined.
-        // After a quick restart, they still count on it.
+        // Peers have moved the work of a member that has left, so they can wait until it has
+        // joined. After a quick restart, they still count on it.
         own.set_draining(DrainReason::Joining, stored.has_left_peers(), mono);
         own.set_draining(DrainReason::Application, is_draining, mono);
 

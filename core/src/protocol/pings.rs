@@ -10,7 +10,8 @@ use crate::{
 use alloc::vec::Vec;
 
 impl Protocol {
-    /// Returns `true` if this member monitors other members, which it does from joining until leaving.
+    /// Returns `true` if this member monitors other members, which it does from joining until
+    /// leaving.
     pub(super) fn is_monitoring(&self) -> bool {
         self.bootstrap.has_joined() && self.local.is_accepted()
     }
@@ -55,8 +56,8 @@ impl Protocol {
         }
     }
 
-    /// Fetches the records that an unreachable ring neighbour cannot gossip. Behind a single gateway,
-    /// a member may reach none of its ring neighbours (R17).
+    /// Fetches the records that an unreachable ring neighbour cannot gossip. Behind a single
+    /// gateway, a member may reach none of its ring neighbours (R17).
     fn sync_with_relay(&mut self, relay: MemberId, now: Mono) {
         if !self.monitor.is_neighbour(&relay) {
             self.dialer.maintain(relay, &self.membership, &mut self.out, now);
@@ -70,8 +71,8 @@ impl Protocol {
                 self.counters.pings += 1;
                 self.send_datagram(member, kind, token);
 
-                // Without packets, no answer can show that only the link is dead. The member's notes may keep
-                // postponing the accusation, which would test the link too.
+                // Without packets, no answer can show that only the link is dead. The member's
+                // notes may keep postponing the accusation, which would test the link too.
                 if !self.has_packets && self.monitor.is_silent(&member) {
                     self.start_keep_alive(member, now);
                 }

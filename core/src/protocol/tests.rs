@@ -36,7 +36,8 @@ fn undialable_addresses_are_refused() {
 const TICK: Duration = Duration::from_millis(50);
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// Passes in 2,000 inputs, each after advancing the monotonic and the wall clock. Returns the reported mistakes.
+/// Passes in 2,000 inputs, each after advancing the monotonic and the wall clock. Returns the
+/// reported mistakes.
 fn mistakes<'a>(step: impl Fn(u32) -> (Duration, Duration, Input<'a>)) -> Vec<Unreported> {
     let mut member = start(([10, 0, 0, 1], 1).into()).unwrap();
     let mut now = Now::default();

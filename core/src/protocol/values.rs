@@ -33,7 +33,8 @@ impl Protocol {
         }
     }
 
-    /// Handles a requested set, or a change that its owner has pushed on top of the set `pushed_on`.
+    /// Handles a requested set, or a change that its owner has pushed on top of the set
+    /// `pushed_on`.
     pub(super) fn on_values(
         &mut self,
         from: MemberId,

@@ -1,8 +1,8 @@
 //! Queries on a member's *view*, which is everything that it knows about all members.
 //!
-//! [`Protocol::view`] returns a [`View`]. The repository's `docs/reference/glossary.md` defines the terms,
-//! and numbers such as R12 refer to the rules in `docs/internals/protocol`.
-//! Linear and logarithmic running times refer to the number of known members.
+//! [`Protocol::view`] returns a [`View`]. The repository's `docs/reference/glossary.md` defines the
+//! terms, and numbers such as R12 refer to the rules in `docs/internals/protocol`. Linear and
+//! logarithmic running times refer to the number of known members.
 
 use super::Protocol;
 pub use super::load::ResourceUsage;
@@ -170,8 +170,8 @@ impl View<'_> {
         self.0.bootstrap.is_only_member()
     }
 
-    /// Returns `true` if the local member has no link, or has no view and only contacts that decline to
-    /// sync (R9). It then needs other contacts.
+    /// Returns `true` if the local member has no link, or has no view and only contacts that
+    /// decline to sync (R9). It then needs other contacts.
     pub fn is_isolated(&self) -> bool {
         self.0.bootstrap.is_isolated(&self.0.links, self.0.dissemination.reconciler().sync())
     }
@@ -322,13 +322,14 @@ impl View<'_> {
         (!draining.needs_note()).then_some(known_at)
     }
 
-    /// Returns `true` while this member slows down because the network is [congested](crate::Notification::Congested)
-    /// (R25).
+    /// Returns `true` while this member slows down because the network is
+    /// [congested](crate::Notification::Congested) (R25).
     pub fn is_congested(&self) -> bool {
         self.0.host.is_congested()
     }
 
-    /// Returns `true` while this member drains itself, because all of its paths lose most packets (R38).
+    /// Returns `true` while this member drains itself, because all of its paths lose most packets
+    /// (R38).
     pub fn is_lossy(&self) -> bool {
         self.0.monitor.loss().is_lossy()
     }
@@ -380,8 +381,8 @@ impl View<'_> {
 
     /// Returns the local member's certificate.
     ///
-    /// A member that was restored from a backup may receive a later certificate from its peers. Whenever the result
-    /// changes, save it and use it for new links.
+    /// A member that was restored from a backup may receive a later certificate from its peers.
+    /// Whenever the result changes, save it and use it for new links.
     pub fn own_certificate(&self) -> &Certificate {
         &self.0.membership.peer(self.0.local.ix()).certificate
     }
@@ -489,7 +490,8 @@ impl View<'_> {
     }
 
     /// Returns `true` from [`Notification::ClockWrong`](crate::Notification::ClockWrong) until a
-    /// majority of the peers agree with the local clock again, or the clock is set to their time (R20).
+    /// majority of the peers agree with the local clock again, or the clock is set to their time
+    /// (R20).
     pub fn is_clock_wrong(&self) -> bool {
         self.0.host.clock().is_wrong()
     }
@@ -598,8 +600,9 @@ impl View<'_> {
         let members = &self.0.membership;
         let peer = members.peer(ix);
 
-        // The local member's own changes show at once, even if their note is not signed yet. Its draining flag
-        // does not, because this member would then disagree with all others about the owners of keys.
+        // The local member's own changes show at once, even if their note is not signed yet. Its
+        // draining flag does not, because this member would then disagree with all others about the
+        // owners of keys.
         let (addrs, tags) = if ix == self.0.local.ix() {
             let (addrs, tags) = self.0.local.note().contents();
             (addrs.to_vec(), tags)
@@ -638,8 +641,9 @@ impl View<'_> {
         matches!(packet, Some(Packet::Probe { target, .. }) if target == self.me().prefix())
     }
 
-    /// Returns the time at which a revocation removed `id` from this view. That is `None` if the member was not in the
-    /// view then, for example because it was revoked before the local member started.
+    /// Returns the time at which a revocation removed `id` from this view. That is `None` if the
+    /// member was not in the view then, for example because it was revoked before the local member
+    /// started.
     pub fn revoked_at(&self, id: &MemberId) -> Option<Mono> {
         self.0.membership.revoked_since(id)
     }

@@ -1,9 +1,10 @@
 //! Chooses the epochs, or version numbers, of the local member's notes (R19).
 //!
-//! Peers ignore a note that is older than the one they store, so epochs must increase, even across restarts.
-//! An epoch is the wall-clock time in milliseconds, but at least the previous epoch plus 15. The 14 epochs in
-//! between are for *wills*, the crash reports that a member signs in advance (R21). Because the clock may be
-//! set back, the member also saves a *ceiling* ahead of its epochs, and resumes from there after a restart.
+//! Peers ignore a note that is older than the one they store, so epochs must increase, even across
+//! restarts. An epoch is the wall-clock time in milliseconds, but at least the previous epoch
+//! plus 15. The 14 epochs in between are for *wills*, the crash reports that a member signs in
+//! advance (R21). Because the clock may be set back, the member also saves a *ceiling* ahead of its
+//! epochs, and resumes from there after a restart.
 //!
 //! For example, Alice signs four notes:
 //!
@@ -15,8 +16,9 @@
 //!  5,000   91,000   151,000   she has restarted with her clock set back
 //! ```
 //!
-//! A *clone* is another process that signs with the same key. If Alice now sees a clone's note with epoch
-//! 200,000, she *jumps* to 200,015, so that her own note supersedes the clone's note and its wills.
+//! A *clone* is another process that signs with the same key. If Alice now sees a clone's note with
+//! epoch 200,000, she *jumps* to 200,015, so that her own note supersedes the clone's note and its
+//! wills.
 
 use crate::{
     Mono, Now, Wall,
@@ -51,14 +53,16 @@ pub(super) struct Epochs {
 pub(crate) struct Reservation {
     /// New ceiling to persist. All epochs below it are marked as used.
     pub(crate) ceiling: Option<u64>,
-    /// Whether the epoch has reached the previous ceiling before the write of that ceiling has completed.
+    /// Whether the epoch has reached the previous ceiling before the write of that ceiling has
+    /// completed.
     pub(crate) is_overrun: bool,
 }
 
 impl Epochs {
     /// Resumes from the stored ceiling.
     pub(super) fn new(ceiling: u64, now: Mono) -> Self {
-        // `advance` adds this amount back, so the first epoch is the ceiling unless the clock is higher.
+        // `advance` adds this amount back, so the first epoch is the ceiling unless the clock is
+        // higher.
         let current = ceiling.saturating_sub(1 + Cause::WILLS);
         Self {
             current,
@@ -89,8 +93,8 @@ impl Epochs {
         self.has_twin
     }
 
-    /// Handles a clone's note. Returns `true` if it reveals a new conflict, so that the application is
-    /// notified only once however many peers forward the note.
+    /// Handles a clone's note. Returns `true` if it reveals a new conflict, so that the application
+    /// is notified only once however many peers forward the note.
     pub(super) fn on_foreign(&mut self, epoch: u64, gossip_time: Duration) -> bool {
         let is_new = epoch > self.highest() || (epoch == self.current && !self.has_twin);
 
@@ -148,11 +152,11 @@ impl Epochs {
         self.reserve()
     }
 
-    /// Raises the ceiling once half of the reserved epochs have passed. A rebuttal cannot wait for the disk,
-    /// so the other half covers the notes that are signed during the write.
+    /// Raises the ceiling once half of the reserved epochs have passed. A rebuttal cannot wait for
+    /// the disk, so the other half covers the notes that are signed during the write.
     fn reserve(&mut self) -> Reservation {
-        // Any note that follows a minute without notes passes the ceiling. That points to a slow disk only if
-        // the previous write is still pending.
+        // Any note that follows a minute without notes passes the ceiling. That points to a slow
+        // disk only if the previous write is still pending.
         let is_overrun = self.current >= self.reserved && self.persisted < self.reserved;
 
         let mut ceiling = None;

@@ -21,7 +21,8 @@ use core::{fmt, mem};
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Decoded {
-    /// What it is, such as `probe`, `records` or `link-up`. Frames have their names from docs/internals/wire.md.
+    /// What it is, such as `probe`, `records` or `link-up`. Frames have their names from
+    /// docs/internals/wire.md.
     pub kind: &'static str,
     /// The peer and the contents.
     pub text: String,

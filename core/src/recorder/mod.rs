@@ -15,9 +15,10 @@
 //! A trace never contains the private key. It stores the signatures instead, which the replay
 //! verifies against the certificate's key and passes to the member. **Keep it secret nonetheless:**
 //!
-//! - It contains the seed, which determines the nonces of the member's probes. A member reseeds every
-//!   10 s, so an old copy predicts nothing. However, an attacker who can read the file while it grows
-//!   can collect the answers to those probes in advance, and so hide a crash from the member.
+//! - It contains the seed, which determines the nonces of the member's probes. A member reseeds
+//!   every 10 s, so an old copy predicts nothing. However, an attacker who can read the file while
+//!   it grows can collect the answers to those probes in advance, and so hide a crash from the
+//!   member.
 //! - It contains the root certificate, with which anyone can join an open cluster.
 //! - It contains the payload of every application message sent or received, and all values.
 //!

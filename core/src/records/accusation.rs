@@ -1,4 +1,5 @@
-//! Accusations: signed statements that a member is unresponsive (docs/internals/protocol/suspicion.md, "Records").
+//! Accusations: signed statements that a member is unresponsive
+//! (docs/internals/protocol/suspicion.md, "Records").
 
 use crate::{
     MemberId,

@@ -1,4 +1,5 @@
-//! Notes: a member's signed description of itself (docs/internals/protocol/suspicion.md, "Records").
+//! Notes: a member's signed description of itself (docs/internals/protocol/suspicion.md,
+//! "Records").
 
 use crate::{
     MemberId, Wall,
@@ -155,8 +156,8 @@ fn read_addr(reader: &mut Reader<'_>) -> Option<SocketAddr> {
 ///
 /// Stores little more than the encoded bytes, because a view contains one note per member.
 ///
-/// docs/internals/wire.md specifies the format. Later versions may add flags, and fields after the tags. This
-/// version ignores them but preserves them when forwarding the note.
+/// docs/internals/wire.md specifies the format. Later versions may add flags, and fields after the
+/// tags. This version ignores them but preserves them when forwarding the note.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Note {
     signed: Signed,
@@ -295,8 +296,8 @@ impl Note {
         Mask::read(&self.signed.body()[MASK_AT..][..usize::from(self.mask_len)])
     }
 
-    /// Returns the owner's addresses. Multicast and broadcast addresses are ignored, because each packet to
-    /// one would reach many hosts.
+    /// Returns the owner's addresses. Multicast and broadcast addresses are ignored, because each
+    /// packet to one would reach many hosts.
     pub fn addrs(&self) -> Vec<SocketAddr> {
         let is_group = |addr: &SocketAddr| {
             let ip = addr.ip().to_canonical();

@@ -1,4 +1,5 @@
-//! Rings: the orderings of members that determine monitoring relationships (docs/internals/protocol/suspicion.md, "Rings").
+//! Rings: the orderings of members that determine monitoring relationships
+//! (docs/internals/protocol/suspicion.md, "Rings").
 
 mod table;
 #[cfg(test)]

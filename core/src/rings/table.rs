@@ -5,8 +5,8 @@ use crate::MemberId;
 use alloc::{sync::Arc, vec::Vec};
 use core::ops::Range;
 
-/// Maximum number of entries in a chunk. An update copies at most 1.5 kB, and the overhead of chunks
-/// stays below 3 %. Tests use a lower limit so that small rings have many chunks.
+/// Maximum number of entries in a chunk. An update copies at most 1.5 kB, and the overhead of
+/// chunks stays below 3 %. Tests use a lower limit so that small rings have many chunks.
 pub(super) const CHUNK_MAX: usize = if cfg!(test) { 8 } else { 256 };
 /// Target length of a chunk after a split, which leaves space to grow.
 const CHUNK_TARGET: usize = CHUNK_MAX / 4 * 3;
@@ -27,8 +27,8 @@ impl Chunk {
     }
 }
 
-/// A cursor just before entry `at` of chunk `chunk`. The end cursor points to the start of the chunk
-/// after the last.
+/// A cursor just before entry `at` of chunk `chunk`. The end cursor points to the start of the
+/// chunk after the last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Cursor {
     chunk: usize,
@@ -80,8 +80,8 @@ impl Table {
         let mut merged = Vec::new();
 
         while let Some(first) = rest.first() {
-            // Find the chunk in which `first` belongs, and keep the earlier chunks unchanged. An entry
-            // that sorts before all existing entries belongs in the first chunk.
+            // Find the chunk in which `first` belongs, and keep the earlier chunks unchanged. An
+            // entry that sorts before all existing entries belongs in the first chunk.
             let begins_after = old.as_slice().partition_point(|chunk| {
                 chunk.first < first.prefix
                     || (chunk.first == first.prefix && order.cmp(&chunk.entries[0], first).is_le())
@@ -162,8 +162,8 @@ impl Table {
         Span { chunks: &self.chunks, from, to }
     }
 
-    /// Returns the chunk for `key` and the result of a binary search within that chunk, or `None` if
-    /// the ring is empty.
+    /// Returns the chunk for `key` and the result of a binary search within that chunk, or `None`
+    /// if the ring is empty.
     fn find<I: Ids + ?Sized>(
         &self,
         order: &Order<'_, I>,

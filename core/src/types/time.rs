@@ -101,7 +101,8 @@ impl Wall {
         Duration::from_millis(self.0.saturating_sub(earlier.0))
     }
 
-    /// Returns the milliseconds by which `self` is later than `other`, which are negative if it is earlier.
+    /// Returns the milliseconds by which `self` is later than `other`, which are negative if it is
+    /// earlier.
     pub fn ahead_of(self, other: Self) -> i64 {
         let ms = i64::try_from(self.0.abs_diff(other.0)).unwrap_or(i64::MAX);
         if self < other { -ms } else { ms }

@@ -4,7 +4,8 @@ pub(crate) mod id_map;
 pub(crate) mod rate_limit;
 pub(crate) mod read;
 
-/// Implements `Debug` as `Display` for error types, because that is how Rust prints the error that `main` returns.
+/// Implements `Debug` as `Display` for error types, because that is how Rust prints the error that
+/// `main` returns.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! debug_as_display {

@@ -340,8 +340,8 @@ impl Values {
 
     // ---- announcements and requests ----
 
-    /// Pushes a small local change to all ring neighbours (R30). If the change cannot be pushed, returns the
-    /// update to announce instead.
+    /// Pushes a small local change to all ring neighbours (R30). If the change cannot be pushed,
+    /// returns the update to announce instead.
     pub(crate) fn push(
         &self,
         change: &SignedChange,
@@ -365,7 +365,8 @@ impl Values {
         None
     }
 
-    /// Announces an update to the given peers, except those that its owner's push has covered (R30).
+    /// Announces an update to the given peers, except those that its owner's push has covered
+    /// (R30).
     pub(crate) fn announce_update(
         &self,
         update: &Update,
@@ -506,7 +507,8 @@ impl Values {
 
     /// Ends the syncs that have timed out, and starts those that are due.
     fn poll_syncs(&mut self, ctx: &mut ValuesContext<'_>) {
-        // The timeout follows the current slowdown, so that a sync does not stay blocked long after a pause.
+        // The timeout follows the current slowdown, so that a sync does not stay blocked long after
+        // a pause.
         let now = ctx.now;
         let timeout = ctx.members.slow_gossip_time() * 4;
         self.syncs.retain(|_, sync| now < sync.started + timeout);
@@ -766,7 +768,8 @@ impl Values {
         self.completeness.on_set(owner, u64::MAX);
     }
 
-    /// Checks whether this member has all values, and reports the sets of live members that have become overdue (R31).
+    /// Checks whether this member has all values, and reports the sets of live members that have
+    /// become overdue (R31).
     pub(crate) fn poll_missing(
         &mut self,
         liveness: &Liveness,
@@ -789,7 +792,8 @@ impl Values {
         }
     }
 
-    /// Reports an overdue set whose owner has just been reported up. It was not reported while the owner was not live.
+    /// Reports an overdue set whose owner has just been reported up. It was not reported while the
+    /// owner was not live.
     pub(crate) fn on_reported_up(&self, member: MemberId, out: &mut Outbox) {
         if self.is_overdue(&member) {
             out.notify(Notification::ValuesMissing { member });
@@ -802,8 +806,8 @@ impl Values {
 
     // ---- maintenance and queries ----
 
-    /// Follows a change of a member's state: drops the values of a member that was removed, and hides the outdated
-    /// values of a member that has returned (R33).
+    /// Follows a change of a member's state: drops the values of a member that was removed, and
+    /// hides the outdated values of a member that has returned (R33).
     pub(crate) fn on_notification(
         &mut self,
         notification: &Notification,
@@ -869,7 +873,8 @@ impl Values {
         self.sync_spent.retain(|_, spent| !spent.is_full(now));
     }
 
-    /// Announces the local set, whose last change may have been pushed before this link existed (R30).
+    /// Announces the local set, whose last change may have been pushed before this link existed
+    /// (R30).
     pub(crate) fn on_link_up(&self, me: &MemberId, peer: MemberId, out: &mut Outbox) {
         if self.number(me) > 0 {
             self.announce(me, alloc::vec![peer], out);

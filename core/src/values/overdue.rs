@@ -11,7 +11,8 @@ use core::time::Duration;
 pub(super) struct Overdue {
     /// The first missing set of each owner. Later ones do not extend the wait.
     missing: BTreeMap<MemberId, Missing>,
-    /// The sets that are not overdue yet, oldest first. Their timeout changes with the slowdown (R25).
+    /// The sets that are not overdue yet, oldest first. Their timeout changes with the slowdown
+    /// (R25).
     waiting: BTreeSet<(Mono, MemberId)>,
 }
 

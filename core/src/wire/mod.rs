@@ -1,6 +1,6 @@
-//! Unsigned frames and datagrams: a tag byte followed by a strictly decoded postcard body. docs/internals/wire.md
-//! specifies the format and has an example of each. Only hellos and datagrams may have unknown
-//! trailing fields, which are ignored.
+//! Unsigned frames and datagrams: a tag byte followed by a strictly decoded postcard body.
+//! docs/internals/wire.md specifies the format and has an example of each. Only hellos and
+//! datagrams may have unknown trailing fields, which are ignored.
 //!
 //! postcard accepts multiple encodings of a value and does not limit counts. Trailing bytes are
 //! therefore rejected, and counts are checked against [`limits`](crate::limits). Each list element
@@ -388,8 +388,8 @@ pub(crate) struct ValuesDigest(pub(crate) [u8; 4]);
 pub(crate) const DATAGRAM_LEN: usize = 1 + 8 + 16 + 4;
 
 impl Datagram {
-    /// Returns `true` if this ping must be answered with `pong`. If the digests match, the transport's
-    /// acknowledgement answers a quiet ping (R1).
+    /// Returns `true` if this ping must be answered with `pong`. If the digests match, the
+    /// transport's acknowledgement answers a quiet ping (R1).
     pub(crate) fn needs_pong(&self, pong: &Self) -> bool {
         let is_redundant = *pong == Self { kind: Kind::Pong, ..*self };
         self.kind == Kind::Ping || !is_redundant

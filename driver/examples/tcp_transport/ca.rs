@@ -56,7 +56,8 @@ impl Ca {
 
     /// Tells the CA not to hand out this member as a contact any more.
     pub(crate) fn leave(self, now: Wall) -> Result<(), EnrolError> {
-        // Wait for a running check-in. If it arrived after the leave, the CA would hand out this member again.
+        // Wait for a running check-in. If it arrived after the leave, the CA would hand out this
+        // member again.
         if let Some(exchange) = self.exchange {
             exchange.join().expect("the exchange does not panic");
         }
@@ -87,7 +88,8 @@ fn renew(ca: &str, identity: &Identity, now: Wall) -> Result<Vec<Command>, Enrol
     Ok(vec![Command::SetRoot(root.bundle()), Command::SetCertificate(certificate.der().to_vec())])
 }
 
-/// Returns the certificate's lifetime from its issue. The CA backdates it by the maximum clock skew.
+/// Returns the certificate's lifetime from its issue. The CA backdates it by the maximum clock
+/// skew.
 fn lifetime(identity: &Identity) -> Duration {
     let issued = identity.certificate.not_before + identity.root.params.max_clock_skew();
     identity.certificate.not_after.since(issued)

@@ -1,13 +1,14 @@
-//! The protocol core over TCP with mutual TLS, on mio. It probes over UDP, renews its certificate, and
-//! leaves on Ctrl-C or `SIGTERM`. It greets every member that comes up with a message.
+//! The protocol core over TCP with mutual TLS, on mio. It probes over UDP, renews its certificate,
+//! and leaves on Ctrl-C or `SIGTERM`. It greets every member that comes up with a message.
 //!
 //! ```sh
 //! cargo run --example tcp_transport -- DIR IP:PORT [SEED]...
 //! ```
 //!
-//! The member listens on IP:PORT, and keeps its state in DIR. On the first start, set `IFRIT_JOIN` to an
-//! invite from `ifrit ca invite`, or create DIR with `ifrit ca issue --out DIR`. The first member has no
-//! seeds. All members must run this program: it does not interoperate with the QUIC of `ifrit-node`.
+//! The member listens on IP:PORT, and keeps its state in DIR. On the first start, set `IFRIT_JOIN`
+//! to an invite from `ifrit ca invite`, or create DIR with `ifrit ca issue --out DIR`. The first
+//! member has no seeds. All members must run this program: it does not interoperate with the QUIC
+//! of `ifrit-node`.
 //!
 //! This file is the event loop that [`ifrit_core::adapter`] describes.
 
@@ -44,9 +45,11 @@ type Error = Box<dyn std::error::Error>;
 
 /// Each turn of the event loop tries all sockets, so they need no distinct tokens.
 const ANY: Token = Token(0);
-/// Maximum number of packets, and of new connections, in one turn. A flood must not stall the timers.
+/// Maximum number of packets, and of new connections, in one turn. A flood must not stall the
+/// timers.
 const BATCH_MAX: usize = 1024;
-/// Longest sleep. A member without peers has no timer for hours, but the CA and signals need attention.
+/// Longest sleep. A member without peers has no timer for hours, but the CA and signals need
+/// attention.
 const SLEEP_MAX: Duration = Duration::from_millis(500);
 
 fn main() {

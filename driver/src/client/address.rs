@@ -1,8 +1,8 @@
 //! Automatic detection of the advertised address.
 //!
-//! If no address is configured, a member starts with the local address that routes to the CA, a seed or an
-//! arbitrary remote host. It reconsiders that [`choice`] while it runs, because the host may change networks.
-//! Likewise, a configured host name is resolved again periodically.
+//! If no address is configured, a member starts with the local address that routes to the CA, a
+//! seed or an arbitrary remote host. It reconsiders that [`choice`] while it runs, because the host
+//! may change networks. Likewise, a configured host name is resolved again periodically.
 
 mod choice;
 
@@ -134,8 +134,8 @@ impl AutoAddress {
         targets.is_unspecified || targets.host.is_some()
     }
 
-    /// Returns the addresses to advertise at startup. The list is empty if the member should advertise the socket's
-    /// address. See [`AutoAddress::detect`] for `skip_dns`.
+    /// Returns the addresses to advertise at startup. The list is empty if the member should
+    /// advertise the socket's address. See [`AutoAddress::detect`] for `skip_dns`.
     pub(super) fn initial(&self, skip_dns: bool) -> Vec<SocketAddr> {
         let targets = self.targets().clone();
         let addrs = targets.resolve_host().unwrap_or(targets.configured);
@@ -272,8 +272,9 @@ impl Targets {
         ips.into_iter().map(|ip| SocketAddr::new(ip, 0)).collect()
     }
 
-    /// The host has an address if the kernel selects that address as the source for packets to it. Trying to
-    /// bind the address would prove nothing, because the host may allow binding to any address.
+    /// The host has an address if the kernel selects that address as the source for packets to it.
+    /// Trying to bind the address would prove nothing, because the host may allow binding to any
+    /// address.
     fn host_has(&self, ip: IpAddr) -> bool {
         self.machine.source_towards(SocketAddr::new(ip, 9)) == Some(ip)
     }
@@ -283,8 +284,8 @@ impl Targets {
 #[derive(Debug)]
 struct Resolved {
     addrs: Vec<SocketAddr>,
-    /// Whether a CA or a seed is configured, but no name has resolved. The address is then a blind guess from the
-    /// default route.
+    /// Whether a CA or a seed is configured, but no name has resolved. The address is then a blind
+    /// guess from the default route.
     is_blind: bool,
 }
 
@@ -312,7 +313,8 @@ async fn check<R: Runtime>(
     }
 
     let current = address.targets().detected;
-    // A blind guess is never counted as proven. One peer may reach it although the other peers cannot.
+    // A blind guess is never counted as proven. One peer may reach it although the other peers
+    // cannot.
     let is_blind = resolved.as_ref().is_none_or(|resolved| resolved.is_blind);
     if !is_blind
         && let Some(ip) = current

@@ -13,16 +13,17 @@ use std::{
     time::Duration,
 };
 
-/// Default timeout of a call. It outlasts a dial round, so that the caller gets the error of the failed dials,
-/// which is more useful than a timeout.
+/// Default timeout of a call. It outlasts a dial round, so that the caller gets the error of the
+/// failed dials, which is more useful than a timeout.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum number of concurrent requests of one [`Responses`], which leaves capacity for other requests.
+/// Maximum number of concurrent requests of one [`Responses`], which leaves capacity for other
+/// requests.
 const REQUEST_EACH_CONCURRENCY: usize = 64;
 
 /// The future of a request, a message, a ping or the opening of a stream.
 ///
-/// The call starts when the future is first polled. The future keeps the member running until it completes or is
-/// dropped.
+/// The call starts when the future is first polled. The future keeps the member running until it
+/// completes or is dropped.
 #[must_use = "nothing is sent unless this is awaited"]
 pub struct PendingCall<T>(Deferred<BoxFuture<'static, T>>);
 
@@ -36,8 +37,8 @@ impl<T> PendingCall<T> {
 
     /// Sets the timeout, which defaults to 10 s and is at most an hour.
     ///
-    /// The timeout includes the time that the call waits for a connection and for capacity. This method has no
-    /// effect once the call has started.
+    /// The timeout includes the time that the call waits for a connection and for capacity. This
+    /// method has no effect once the call has started.
     ///
     /// The recipient also stops a request's handler after its own
     /// [`Limits::handler_timeout`](super::Limits::handler_timeout), which is 30 s by default.
@@ -63,7 +64,8 @@ impl<T> fmt::Debug for PendingCall<T> {
 
 type Response = Result<Bytes, CallError>;
 
-/// A stream of responses from several members, returned by [`Client::request_each`](super::Client::request_each).
+/// A stream of responses from several members, returned by
+/// [`Client::request_each`](super::Client::request_each).
 #[must_use = "nothing is sent unless this is polled"]
 pub struct Responses(Deferred<BoxStream<'static, (MemberId, Response)>>);
 

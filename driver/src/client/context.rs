@@ -39,7 +39,8 @@ impl WeakClient {
         self.stopping.wait()
     }
 
-    /// Like [`Diagnostics::query`](crate::client::diagnostics::Diagnostics::query), but does not keep the member running while it waits for the result.
+    /// Like [`Diagnostics::query`](crate::client::diagnostics::Diagnostics::query), but does not
+    /// keep the member running while it waits for the result.
     pub(super) async fn query<T: Send + 'static>(
         &self,
         f: impl FnOnce(&Node) -> T + Send + 'static,
@@ -120,14 +121,14 @@ impl Context {
     /// running. Store a [`WeakClient`] instead.
     ///
     /// # Errors
-    /// Fails if the application has dropped its last client. The `?` operator converts the error into the handler's
-    /// [`Failure`](ifrit_node::Failure).
+    /// Fails if the application has dropped its last client. The `?` operator converts the error
+    /// into the handler's [`Failure`](ifrit_node::Failure).
     pub fn client(&self) -> Result<Client, Stopped> {
         self.client.upgrade()
     }
 
-    /// Completes when the member begins to [stop](Client::stopping). A long-running handler should then finish its
-    /// work, because the shutdown waits for the handler.
+    /// Completes when the member begins to [stop](Client::stopping). A long-running handler should
+    /// then finish its work, because the shutdown waits for the handler.
     ///
     /// ```
     /// # use ifrit_driver::{Context, Failure, MessageStream};
@@ -166,7 +167,8 @@ impl ClientSlot {
         self.0.get().map_or_else(dangling, |(_, client)| client.clone())
     }
 
-    /// Returns the span of one call to a handler. It has no parent, so each call is a trace of its own.
+    /// Returns the span of one call to a handler. It has no parent, so each call is a trace of its
+    /// own.
     pub(super) fn span(&self, kind: &'static str, topic: &Topic, from: Option<MemberId>) -> Span {
         tracing::info_span!(
             parent: None,

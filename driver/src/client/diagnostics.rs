@@ -46,23 +46,25 @@ impl<'a> Diagnostics<'a> {
         self.query(inspect).await
     }
 
-    /// Returns the open problems: the faults that this member has diagnosed, and that have not ended.
+    /// Returns the open problems: the faults that this member has diagnosed, and that have not
+    /// ended.
     ///
-    /// [`Event::Problem`] reports the start of each problem, and [`Event::Resolved`] reports its end.
+    /// [`Event::Problem`] reports the start of each problem, and [`Event::Resolved`] reports its
+    /// end.
     pub async fn problems(self) -> Result<Vec<OpenProblem>, Stopped> {
         self.query(|node| node.problems().iter().cloned().collect()).await
     }
 
-    /// Returns the most recent events about all members, oldest first. By default, the history holds up to 4096
-    /// events.
+    /// Returns the most recent events about all members, oldest first. By default, the history
+    /// holds up to 4096 events.
     pub async fn history(self) -> Result<Vec<PastEvent>, Stopped> {
         self.query(|node| past_events(node, None)).await
     }
 
     /// Returns the cluster parameters as they were when this member started.
     ///
-    /// Only the *patience* can change afterwards. The patience is the longest pause that a healthy member can take
-    /// without being reported down.
+    /// Only the *patience* can change afterwards. The patience is the longest pause that a healthy
+    /// member can take without being reported down.
     pub fn cluster(self) -> &'a ClusterParams {
         &self.0.shared.member.cluster
     }
@@ -126,8 +128,8 @@ pub struct PastEvent {
     pub at: Mono,
     /// Time of the event on the local member's wall clock.
     pub wall: Wall,
-    /// The event. The epoch of the member that it concerns is the epoch at the time of the event. That member's
-    /// other fields have their current values.
+    /// The event. The epoch of the member that it concerns is the epoch at the time of the event.
+    /// That member's other fields have their current values.
     pub event: Event,
 }
 

@@ -176,8 +176,9 @@ impl From<EnrolError> for StartError {
 }
 
 impl StartError {
-    /// Returns `true` if a later start can succeed without any change to this member's configuration or files.
-    /// [`Builder::retry_start`](super::Builder::retry_start) retries after such errors.
+    /// Returns `true` if a later start can succeed without any change to this member's
+    /// configuration or files. [`Builder::retry_start`](super::Builder::retry_start) retries after
+    /// such errors.
     pub fn is_transient(&self) -> bool {
         use io::ErrorKind::{QuotaExceeded, ReadOnlyFilesystem, StorageFull};
 

@@ -10,8 +10,8 @@ use std::{
 
 /// A subscription to a member's events, created by [`Client::events`](super::Client::events).
 ///
-/// The subscription buffers at most 4096 events, unless [`Limits`](crate::Limits) says otherwise. It implements
-/// [`Stream`](futures_util::stream::Stream), and does not keep the member running.
+/// The subscription buffers at most 4096 events, unless [`Limits`](crate::Limits) says otherwise.
+/// It implements [`Stream`](futures_util::stream::Stream), and does not keep the member running.
 #[derive(Debug)]
 pub struct Events(pub(super) Subscription<Event>);
 
@@ -19,10 +19,11 @@ pub struct Events(pub(super) Subscription<Event>);
 /// [`Client::broadcasts`](super::Client::broadcasts).
 ///
 /// The subscription buffers at most 64 MiB, unless [`Limits`](crate::Limits) says otherwise. It
-/// yields the buffered broadcasts of different authors in round-robin order. When the buffer is full, it drops the
-/// oldest broadcast of the author with the most buffered data.
+/// yields the buffered broadcasts of different authors in round-robin order. When the buffer is
+/// full, it drops the oldest broadcast of the author with the most buffered data.
 ///
-/// The subscription implements [`Stream`](futures_util::stream::Stream), and does not keep the member running.
+/// The subscription implements [`Stream`](futures_util::stream::Stream), and does not keep the
+/// member running.
 #[derive(Debug)]
 pub struct Broadcasts(pub(super) Subscription<Broadcast>);
 

@@ -12,9 +12,9 @@ use tracing::{Instrument, Span, instrument::Instrumented};
 
 /// The async functions that handle what other members send to this member.
 ///
-/// Create a group of handlers with [`Handlers::new`], and add a handler for each kind of traffic that you accept.
-/// Then pass the group to [`Builder::handlers`](super::Builder::handlers), or to [`Client::register`] if the member
-/// is already running.
+/// Create a group of handlers with [`Handlers::new`], and add a handler for each kind of traffic
+/// that you accept. Then pass the group to [`Builder::handlers`](super::Builder::handlers), or to
+/// [`Client::register`] if the member is already running.
 ///
 /// | the sender calls | the recipient runs | calls to the handler are |
 /// |---|---|---|
@@ -25,9 +25,9 @@ use tracing::{Instrument, Span, instrument::Instrumented};
 /// | [`Client::set_gossip`] | [`on_gossip`](Self::on_gossip) | concurrent |
 ///
 /// # Topics
-/// Each group belongs to one *topic*. A topic is a name that lets independent components share a member, each with
-/// its own handlers. [`Handlers::new`] uses the default topic. For another topic, create the group with
-/// [`Handlers::for_topic`], and address it with [`Client::topic`]:
+/// Each group belongs to one *topic*. A topic is a name that lets independent components share a
+/// member, each with its own handlers. [`Handlers::new`] uses the default topic. For another topic,
+/// create the group with [`Handlers::for_topic`], and address it with [`Client::topic`]:
 ///
 /// ```
 /// # use ifrit_driver::{Client, Handlers, MemberId};
@@ -64,9 +64,9 @@ impl Handlers {
 
     /// Sets the handler for requests from other members.
     ///
-    /// The handler receives a [`Context`], which identifies the sender, and the body of the request. It returns the
-    /// response or a [`Failure`]. Each call runs in its own task. Set the handler's
-    /// [concurrency](Self::concurrency), or it can collapse under overload.
+    /// The handler receives a [`Context`], which identifies the sender, and the body of the
+    /// request. It returns the response or a [`Failure`]. Each call runs in its own task. Set the
+    /// handler's [concurrency](Self::concurrency), or it can collapse under overload.
     ///
     /// ```
     /// use ifrit_driver::{Bytes, Context, Failure, Handlers};
@@ -81,19 +81,19 @@ impl Handlers {
     /// }).concurrency(64);
     /// ```
     ///
-    /// Do not capture a [`Client`] in the handler, because that client would keep the member running. Use
-    /// [`Context::client`] instead.
+    /// Do not capture a [`Client`] in the handler, because that client would keep the member
+    /// running. Use [`Context::client`] instead.
     ///
     /// # Cancellation
-    /// The handler's future is dropped if the caller cancels the request, times out or goes down. Spawn a task for
-    /// work that must run to completion.
+    /// The handler's future is dropped if the caller cancels the request, times out or goes down.
+    /// Spawn a task for work that must run to completion.
     ///
     /// # Failures
     /// The caller also receives a [`Failure`] if the handler panics, or exceeds
     /// [`Limits::handler_timeout`](super::Limits::handler_timeout).
     ///
-    /// [`Code::Busy`] and [`Code::NoHandler`] tell a caller that no handler ran. If your handler returns one of
-    /// these codes, the caller therefore receives [`Code::Error`] instead.
+    /// [`Code::Busy`] and [`Code::NoHandler`] tell a caller that no handler ran. If your handler
+    /// returns one of these codes, the caller therefore receives [`Code::Error`] instead.
     pub fn on_request<F, Fut, Reply>(mut self, handler: F) -> Self
     where
         F: Fn(Context, Bytes) -> Fut + Send + Sync + 'static,
@@ -108,15 +108,15 @@ impl Handlers {
         self
     }
 
-    /// Limits the number of concurrent calls to this group's [request handler](Self::on_request), from all members
-    /// together, including the local one.
+    /// Limits the number of concurrent calls to this group's [request handler](Self::on_request),
+    /// from all members together, including the local one.
     ///
-    /// Further requests wait, and fail with [`Busy`](super::error::CallError::Busy) if they wait too long. A large
-    /// response [normally](Client#what-one-member-can-do-to-others) counts until the caller has received it.
-    /// [Overload](Client#overload) says how to choose the limit.
+    /// Further requests wait, and fail with [`Busy`](super::error::CallError::Busy) if they wait
+    /// too long. A large response [normally](Client#what-one-member-can-do-to-others) counts until
+    /// the caller has received it. [Overload](Client#overload) says how to choose the limit.
     ///
-    /// By default, the handler has only its share of [`Limits::handlers`](super::Limits::handlers), which is in the
-    /// thousands. This limit replaces that share.
+    /// By default, the handler has only its share of [`Limits::handlers`](super::Limits::handlers),
+    /// which is in the thousands. This limit replaces that share.
     ///
     /// ```
     /// use ifrit_driver::Handlers;
@@ -135,11 +135,12 @@ impl Handlers {
 
     /// Sets the handler for streams opened by other members.
     ///
-    /// Each call runs in its own task, with no time limit. The handler may also pass the stream to another task,
-    /// and return.
+    /// Each call runs in its own task, with no time limit. The handler may also pass the stream to
+    /// another task, and return.
     ///
-    /// **Call [`MessageStream::finish`] to complete the stream.** If the stream is dropped before that, the peer
-    /// receives a reset, and may miss the last messages. The code of the reset tells the peer what happened:
+    /// **Call [`MessageStream::finish`] to complete the stream.** If the stream is dropped before
+    /// that, the peer receives a reset, and may miss the last messages. The code of the reset tells
+    /// the peer what happened:
     ///
     /// - If the handler returned a [`Failure`], the reset has the code of that failure.
     /// - If the handler panicked, the code is [`Code::Panic`].
@@ -173,11 +174,12 @@ impl Handlers {
         self
     }
 
-    /// Sets the handler for broadcasts from all members. This is equivalent to a loop over [`Client::broadcasts`].
+    /// Sets the handler for broadcasts from all members. This is equivalent to a loop over
+    /// [`Client::broadcasts`].
     ///
     /// The handler is called for one broadcast at a time. If the handler falls behind, it receives
-    /// [`Broadcast::Lagged`] with the number of broadcasts that it has missed. After a panic, processing continues
-    /// with the next broadcast.
+    /// [`Broadcast::Lagged`] with the number of broadcasts that it has missed. After a panic,
+    /// processing continues with the next broadcast.
     pub fn on_broadcast<F, Fut>(mut self, handler: F) -> Self
     where
         F: Fn(WeakClient, Broadcast) -> Fut + Send + Sync + 'static,
@@ -197,18 +199,20 @@ impl Handlers {
         self
     }
 
-    /// Sets the handler for one-way messages; see [`Client::send`]. Only the default topic can have this handler.
+    /// Sets the handler for one-way messages; see [`Client::send`]. Only the default topic can have
+    /// this handler.
     ///
-    /// The handler is called for one message at a time, and senders take turns. After a panic, processing continues
-    /// with the next message. A member without this handler refuses messages.
+    /// The handler is called for one message at a time, and senders take turns. After a panic,
+    /// processing continues with the next message. A member without this handler refuses messages.
     ///
-    /// A sender gets `Ok` once the handler has taken its message, so a slow handler slows its senders down.
-    /// [`Client::leave`] and [`Client::stop`] wait for the running handler, and refuse the waiting messages. If the
-    /// sender must know that its message was processed, use a request.
+    /// A sender gets `Ok` once the handler has taken its message, so a slow handler slows its
+    /// senders down. [`Client::leave`] and [`Client::stop`] wait for the running handler, and
+    /// refuse the waiting messages. If the sender must know that its message was processed, use a
+    /// request.
     ///
-    /// **Do not await [`Client::send`] in this handler**, but spawn a task for the call. While any handler awaits
-    /// `send`, the member accepts up to 16 messages in advance. Beyond that, handlers that send to each other wait until
-    /// their calls time out.
+    /// **Do not await [`Client::send`] in this handler**, but spawn a task for the call. While any
+    /// handler awaits `send`, the member accepts up to 16 messages in advance. Beyond that,
+    /// handlers that send to each other wait until their calls time out.
     pub fn on_message<F, Fut>(mut self, handler: F) -> Self
     where
         F: Fn(Context, Bytes) -> Fut + Send + Sync + 'static,
@@ -223,11 +227,12 @@ impl Handlers {
         self
     }
 
-    /// Sets the handler for gossip from other members; see [`Client::set_gossip`]. Only the default topic can have
-    /// this handler.
+    /// Sets the handler for gossip from other members; see [`Client::set_gossip`]. Only the default
+    /// topic can have this handler.
     ///
-    /// The handler receives the sender and the content of the gossip, and returns a reply. It runs like the handler
-    /// of [`Handlers::on_request`], but its failures are not reported to the sender.
+    /// The handler receives the sender and the content of the gossip, and returns a reply. It runs
+    /// like the handler of [`Handlers::on_request`], but its failures are not reported to the
+    /// sender.
     pub fn on_gossip<F, Fut, Reply>(mut self, handler: F) -> Self
     where
         F: Fn(Context, Bytes) -> Fut + Send + Sync + 'static,
@@ -238,7 +243,8 @@ impl Handlers {
         self
     }
 
-    /// Sets the handler for the replies to this member's gossip. Only the default topic can have this handler.
+    /// Sets the handler for the replies to this member's gossip. Only the default topic can have
+    /// this handler.
     ///
     /// The handler receives the replying member and its reply. It runs like the handler of
     /// [`Handlers::on_request`].
@@ -252,7 +258,8 @@ impl Handlers {
         self
     }
 
-    /// Returns the topic, or the default topic if it is invalid. Registration reports an invalid topic.
+    /// Returns the topic, or the default topic if it is invalid. Registration reports an invalid
+    /// topic.
     fn topic(&self) -> Topic {
         self.topic.clone().unwrap_or_default()
     }
@@ -325,8 +332,8 @@ fn traced<Fut: Future>(span: Span, call: impl FnOnce() -> Fut) -> Instrumented<F
     span.in_scope(call).instrument(span)
 }
 
-/// Replaces the codes that tell a caller that no handler ran. A handler can return such a code by accident, when it
-/// forwards the error of a request that it has sent itself.
+/// Replaces the codes that tell a caller that no handler ran. A handler can return such a code by
+/// accident, when it forwards the error of a request that it has sent itself.
 fn handler_failure(mut failure: Failure) -> Failure {
     if matches!(u32::from(failure.code).into(), Code::Busy | Code::NoHandler) {
         failure.code = Code::Error;
@@ -337,12 +344,14 @@ fn handler_failure(mut failure: Failure) -> Failure {
 impl Client {
     /// Adds handlers to the running member.
     ///
-    /// Requests, streams and messages that arrive before their handler is registered fail. Broadcasts that arrive
-    /// before their handler are kept only [shortly after startup](Client::broadcasts). To register handlers before
-    /// anything arrives, use [`Builder::start_unannounced`](super::Builder::start_unannounced).
+    /// Requests, streams and messages that arrive before their handler is registered fail.
+    /// Broadcasts that arrive before their handler are kept only [shortly after
+    /// startup](Client::broadcasts). To register handlers before anything arrives, use
+    /// [`Builder::start_unannounced`](super::Builder::start_unannounced).
     ///
     /// # Errors
-    /// Fails without adding any handler if the member already has a handler of the same kind and topic.
+    /// Fails without adding any handler if the member already has a handler of the same kind and
+    /// topic.
     pub async fn register(&self, handlers: Handlers) -> Result<(), HandlerError> {
         let (list, slot) = handlers.into_parts()?;
         slot.set(self);

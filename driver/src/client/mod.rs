@@ -100,7 +100,8 @@ pub(crate) const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval at which a condition that a caller waits for is rechecked in the absence of events.
 const CONDITION_PERIOD: Duration = Duration::from_millis(100);
 
-/// A handle to a running member. It is cheap to clone and can be used from any thread and any runtime.
+/// A handle to a running member. It is cheap to clone and can be used from any thread and any
+/// runtime.
 ///
 /// [`Builder::start`] returns the first client. The most common methods are:
 ///
@@ -114,17 +115,19 @@ const CONDITION_PERIOD: Duration = Duration::from_millis(100);
 /// | take no work for a while | [`set_draining`](Self::set_draining) |
 /// | shut down | [`leave`](Self::leave), [`stop`](Self::stop) |
 ///
-/// On this page, *this member* is the member that the client belongs to. Its *view* is everything that it knows
-/// about all members. Methods that read the membership use that local view, and send nothing.
+/// On this page, *this member* is the member that the client belongs to. Its *view* is everything
+/// that it knows about all members. Methods that read the membership use that local view, and send
+/// nothing.
 ///
 /// # Cancel safety
-/// This holds for the client and for the types that it returns, unless a method says otherwise. A cancelled read has
-/// no effect, and a cancelled `next` loses no item. A cancelled change is made either completely or not at all, and is
-/// safe to repeat.
+/// This holds for the client and for the types that it returns, unless a method says otherwise. A
+/// cancelled read has no effect, and a cancelled `next` loses no item. A cancelled change is made
+/// either completely or not at all, and is safe to repeat.
 ///
 /// # Dropping the client
-/// When the last clone is dropped, the member stops in the background, as if [`Client::stop`] had been called. Its
-/// peers then notice that it does not respond, and report it down. To leave gracefully, call [`Client::leave`].
+/// When the last clone is dropped, the member stops in the background, as if [`Client::stop`] had
+/// been called. Its peers then notice that it does not respond, and report it down. To leave
+/// gracefully, call [`Client::leave`].
 ///
 #[doc = include_str!("isolation.md")]
 #[derive(Clone)]
@@ -174,8 +177,8 @@ impl Client {
         self.shared.member.local_addr
     }
 
-    /// Lets a member that was [started unannounced](Builder::start_unannounced) join the cluster. Does nothing
-    /// for any other member.
+    /// Lets a member that was [started unannounced](Builder::start_unannounced) join the cluster.
+    /// Does nothing for any other member.
     pub async fn announce(&self) -> Result<(), Stopped> {
         self.call(Call::Announce).await?;
         self.shared.member.is_announced.store(true, Ordering::Relaxed);
@@ -184,9 +187,9 @@ impl Client {
 
     /// Waits up to 30 s for this member to join the cluster.
     ///
-    /// Once the member has joined, its view matches the cluster's. In particular, it does not mistake members that
-    /// crashed earlier for live members. If many members are absent, the join takes a few seconds, and may be
-    /// [unconfirmed](Event::Joined).
+    /// Once the member has joined, its view matches the cluster's. In particular, it does not
+    /// mistake members that crashed earlier for live members. If many members are absent, the join
+    /// takes a few seconds, and may be [unconfirmed](Event::Joined).
     ///
     /// ```no_run
     /// # async fn start(me: ifrit_driver::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -198,11 +201,11 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// Returns [`JoinError::NoResponse`] if no member responds with its view in time. This member keeps trying to
-    /// join, so the call can be retried.
+    /// Returns [`JoinError::NoResponse`] if no member responds with its view in time. This member
+    /// keeps trying to join, so the call can be retried.
     ///
-    /// Returns [`JoinError::RefusedAsDuplicate`] instead if the likely cause is another process that uses this
-    /// member's key. See [`JoinError`] for the other errors.
+    /// Returns [`JoinError::RefusedAsDuplicate`] instead if the likely cause is another process
+    /// that uses this member's key. See [`JoinError`] for the other errors.
     pub async fn joined(&self) -> Result<(), JoinError> {
         if self.snapshot().is_ready() {
             return Ok(());
@@ -257,23 +260,24 @@ impl Client {
 
     /// Subscribes to the member's events, with a bounded buffer; see [`Events`].
     ///
-    /// A subscription receives the events that occur after it was created. The first subscription also receives all
-    /// events since startup, provided that it is created within 60 s of startup.
+    /// A subscription receives the events that occur after it was created. The first subscription
+    /// also receives all events since startup, provided that it is created within 60 s of startup.
     pub fn events(&self) -> Events {
         Events(self.shared.member.events.subscribe_with_backlog(Topic::default()))
     }
 
     /// Sends a request to a member, and waits for the response.
     ///
-    /// The recipient handles the request in [`Handlers::on_request`]. A request to this member goes to the local
-    /// handler. Both sides are authenticated by their certificates. The request and the response are each limited
-    /// to [`REQUEST_MAX`] bytes.
+    /// The recipient handles the request in [`Handlers::on_request`]. A request to this member goes
+    /// to the local handler. Both sides are authenticated by their certificates. The request and
+    /// the response are each limited to [`REQUEST_MAX`] bytes.
     ///
-    /// The [timeout](PendingCall::timeout) is 10 s by default. Under load, the request
-    /// [waits for capacity](Client#isolation) within that time. The request fails as soon as the recipient is down.
+    /// The [timeout](PendingCall::timeout) is 10 s by default. Under load, the request [waits for
+    /// capacity](Client#isolation) within that time. The request fails as soon as the recipient is
+    /// down.
     ///
-    /// A request is delivered at most once. After an error, [`CallError::may_have_run`] tells whether the
-    /// recipient may have processed the request.
+    /// A request is delivered at most once. After an error, [`CallError::may_have_run`] tells
+    /// whether the recipient may have processed the request.
     ///
     /// ```no_run
     /// # use std::time::Duration;
@@ -299,8 +303,8 @@ impl Client {
     /// Sends the same request to several members, up to 64 at a time, and
     /// yields the responses as they arrive.
     ///
-    /// The stream yields exactly one response or error per member. The stream keeps this member running. Dropping
-    /// the stream cancels the remaining requests.
+    /// The stream yields exactly one response or error per member. The stream keeps this member
+    /// running. Dropping the stream cancels the remaining requests.
     ///
     /// ```no_run
     /// # use futures_util::StreamExt;
@@ -321,8 +325,8 @@ impl Client {
         self.default_topic().request_each(members, body)
     }
 
-    /// Checks whether a member responds, and connects to it first if necessary. The reply comes from Ifrit itself
-    /// on the peer, so the peer's application is not involved.
+    /// Checks whether a member responds, and connects to it first if necessary. The reply comes
+    /// from Ifrit itself on the peer, so the peer's application is not involved.
     ///
     /// To measure the round-trip time, time this call. For the members that this member monitors,
     /// [`View::monitored`](low_level::View::monitored) already has the round-trip time.
@@ -348,8 +352,8 @@ impl Client {
         self.default_topic().request_addr(addr, body)
     }
 
-    /// Makes a call that is cancelled if this future is dropped. Returns `None` if the member stops before the call
-    /// has an outcome.
+    /// Makes a call that is cancelled if this future is dropped. Returns `None` if the member stops
+    /// before the call has an outcome.
     async fn cancellable_call<T>(
         &self,
         call: impl FnOnce(Ticket, oneshot::Sender<T>) -> Call,
@@ -367,17 +371,21 @@ impl Client {
         Ok(outcome)
     }
 
-    /// Sends a one-way message of up to [`MESSAGE_MAX`] bytes to a member, which may be this member.
+    /// Sends a one-way message of up to [`MESSAGE_MAX`] bytes to a member, which may be this
+    /// member.
     ///
-    /// The recipient handles the message in [`Handlers::on_message`]. This member connects to the recipient first
-    /// if necessary. The call returns `Ok` once the recipient's handler has taken the message. If that
-    /// handler is slow, the call waits until its [timeout](PendingCall::timeout), which is 10 s by default.
+    /// The recipient handles the message in [`Handlers::on_message`]. This member connects to the
+    /// recipient first if necessary. The call returns `Ok` once the recipient's handler has taken
+    /// the message. If that handler is slow, the call waits until its
+    /// [timeout](PendingCall::timeout), which is 10 s by default.
     ///
-    /// While one of the recipient's handlers awaits `send` itself, the recipient accepts up to 16 messages ahead of
-    /// its handler, so that two members do not wait for each other. Its drain timeout must allow for those.
+    /// While one of the recipient's handlers awaits `send` itself, the recipient accepts up to 16
+    /// messages ahead of its handler, so that two members do not wait for each other. Its drain
+    /// timeout must allow for those.
     ///
-    /// A message is delivered at most once. Messages to one member arrive in the order in which their calls were
-    /// first polled. To avoid a round trip per message, await several calls concurrently.
+    /// A message is delivered at most once. Messages to one member arrive in the order in which
+    /// their calls were first polled. To avoid a round trip per message, await several calls
+    /// concurrently.
     ///
     /// ```no_run
     /// # async fn example(me: &ifrit_driver::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -425,53 +433,60 @@ impl Client {
 
     /// Broadcasts `body` to all other members.
     ///
-    /// Each other member receives the broadcast once, in [`Handlers::on_broadcast`] or from [`Client::broadcasts`].
-    /// The sender does not receive its own broadcast. One sender's broadcasts to one topic arrive in the order in
-    /// which they were sent. `body` is limited to [`BROADCAST_MAX`](ifrit_core::BROADCAST_MAX) bytes.
+    /// Each other member receives the broadcast once, in [`Handlers::on_broadcast`] or from
+    /// [`Client::broadcasts`]. The sender does not receive its own broadcast. One sender's
+    /// broadcasts to one topic arrive in the order in which they were sent. `body` is limited to
+    /// [`BROADCAST_MAX`](ifrit_core::BROADCAST_MAX) bytes.
     ///
-    /// Returns the broadcast's sequence number. Each topic has its own sequence numbers, which start again with
-    /// each *generation* of this member. A generation is the life of a member from one start to its exit.
+    /// Returns the broadcast's sequence number. Each topic has its own sequence numbers, which
+    /// start again with each *generation* of this member. A generation is the life of a member from
+    /// one start to its exit.
     ///
     /// # Rate limit
-    /// The call waits if this member would exceed the rate that peers accept, which is 1 MiB/s. It also waits if
-    /// this member would send faster than its fastest neighbour receives. Both limits cover all topics together, but
-    /// each topic may queue 16 KiB despite the backlog of others. Each broadcast is uploaded to several neighbours,
-    /// so the uplink needs several times the rate of the broadcasts.
+    /// The call waits if this member would exceed the rate that peers accept, which is 1 MiB/s. It
+    /// also waits if this member would send faster than its fastest neighbour receives. Both limits
+    /// cover all topics together, but each topic may queue 16 KiB despite the backlog of others.
+    /// Each broadcast is uploaded to several neighbours, so the uplink needs several times the rate
+    /// of the broadcasts.
     ///
-    /// A receiver that cannot keep up gets [`Broadcast::Missed`], and does not delay other members. If no neighbour
-    /// fetches a backlog for the detection bound (23 s by default), the call stops waiting for it.
+    /// A receiver that cannot keep up gets [`Broadcast::Missed`], and does not delay other members.
+    /// If no neighbour fetches a backlog for the detection bound (23 s by default), the call stops
+    /// waiting for it.
     ///
     /// # Restarts and crashes
-    /// A member that is stopping or stopped fetches broadcasts after its restart, from the members that still store
-    /// them. Members store broadcasts in memory for ten minutes, up to 4 MiB and four generations per author, and
-    /// lose them when they restart.
+    /// A member that is stopping or stopped fetches broadcasts after its restart, from the members
+    /// that still store them. Members store broadcasts in memory for ten minutes, up to 4 MiB and
+    /// four generations per author, and lose them when they restart.
     ///
-    /// If no member stores a broadcast any more, [`Broadcast::Missed`] reports the gap when a later broadcast of the
-    /// same generation and topic arrives. If there is no such broadcast, the loss is not reported.
+    /// If no member stores a broadcast any more, [`Broadcast::Missed`] reports the gap when a later
+    /// broadcast of the same generation and topic arrives. If there is no such broadcast, the loss
+    /// is not reported.
     ///
-    /// [`Client::leave`] and [`Client::stop`] wait until neighbours have taken over this member's broadcasts. They
-    /// also save which broadcasts this member has received from other members. **A crash skips both steps**, with
-    /// these results:
+    /// [`Client::leave`] and [`Client::stop`] wait until neighbours have taken over this member's
+    /// broadcasts. They also save which broadcasts this member has received from other members. **A
+    /// crash skips both steps**, with these results:
     ///
     /// - The crashed member's last broadcasts may be lost.
-    /// - After its restart, the member receives the broadcasts of the last ten minutes again, but none from before
-    ///   its last clean stop. These include its own broadcasts. It can recognise a duplicate by its author,
-    ///   generation, topic and sequence number.
+    /// - After its restart, the member receives the broadcasts of the last ten minutes again, but
+    ///   none from before its last clean stop. These include its own broadcasts. It can recognise a
+    ///   duplicate by its author, generation, topic and sequence number.
     ///
-    /// If the deadline of a stop cuts off a broadcast handler, the handler gets its unprocessed broadcasts after the
-    /// restart, beginning with the one that it was processing. These too are fetched from other members.
+    /// If the deadline of a stop cuts off a broadcast handler, the handler gets its unprocessed
+    /// broadcasts after the restart, beginning with the one that it was processing. These too are
+    /// fetched from other members.
     ///
     /// # Old broadcasts
     /// A member normally receives no broadcasts from before its first start, unless it asks for
-    /// [history](Builder::broadcast_history). Without a data directory, every start counts as the first start. An
-    /// earlier broadcast can still arrive in three cases:
+    /// [history](Builder::broadcast_history). Without a data directory, every start counts as the
+    /// first start. An earlier broadcast can still arrive in three cases:
     ///
     /// - The broadcast was still in transit, possibly across a partition.
     /// - A Byzantine neighbour replays the broadcast.
     /// - A neighbour restarts, and the broadcast's age is less than the clock skew.
     ///
-    /// Every broadcast has a timestamp, which you can check if its age matters. A receiver discards a broadcast
-    /// that is older, by the receiver's clock, than the retention time plus the cluster's max clock skew.
+    /// Every broadcast has a timestamp, which you can check if its age matters. A receiver discards
+    /// a broadcast that is older, by the receiver's clock, than the retention time plus the
+    /// cluster's max clock skew.
     ///
     /// # Errors
     /// If an error is returned, nothing was sent.
@@ -485,23 +500,25 @@ impl Client {
 
     /// Subscribes to the broadcasts of all members, with a bounded buffer; see [`Broadcasts`].
     ///
-    /// A subscription receives the broadcasts that arrive after it was created. The first subscription or handler
-    /// for a topic also receives all broadcasts since startup, provided that it is created within 60 s of startup.
+    /// A subscription receives the broadcasts that arrive after it was created. The first
+    /// subscription or handler for a topic also receives all broadcasts since startup, provided
+    /// that it is created within 60 s of startup.
     ///
-    /// A broadcast counts as delivered once it is in the buffer, so read the subscription to its end after a stop. Only
-    /// a handler receives its unprocessed broadcasts again after a restart.
+    /// A broadcast counts as delivered once it is in the buffer, so read the subscription to its
+    /// end after a stop. Only a handler receives its unprocessed broadcasts again after a restart.
     pub fn broadcasts(&self) -> Broadcasts {
         self.default_topic().broadcasts()
     }
 
-    /// Signs application data with this member's key. Runs in the caller's task, and takes about 0.1 ms.
+    /// Signs application data with this member's key. Runs in the caller's task, and takes about
+    /// 0.1 ms.
     ///
-    /// Any member can [verify](Client::verify) the signature for as long as it knows this member. Members forget
-    /// this member when it is revoked, or when its certificate or its lease expires. (A running member keeps
-    /// renewing its lease.)
+    /// Any member can [verify](Client::verify) the signature for as long as it knows this member.
+    /// Members forget this member when it is revoked, or when its certificate or its lease expires.
+    /// (A running member keeps renewing its lease.)
     ///
-    /// It is safe to sign untrusted data. The signature also covers a
-    /// [domain separation prefix](ifrit_core::records), so it cannot be used as a signature in the protocol.
+    /// It is safe to sign untrusted data. The signature also covers a [domain separation
+    /// prefix](ifrit_core::records), so it cannot be used as a signature in the protocol.
     pub fn sign(&self, bytes: &[u8]) -> Signature {
         self.shared.member.signer.sign(bytes)
     }
@@ -536,9 +553,9 @@ impl Client {
 
     /// Opens a message stream to a member, which may be this member.
     ///
-    /// The recipient handles the stream in [`Handlers::on_stream`]. The call waits until the recipient has accepted
-    /// the stream, [by default](PendingCall::timeout) for up to 10 s. If the two members are connected and have
-    /// capacity, this takes one round trip.
+    /// The recipient handles the stream in [`Handlers::on_stream`]. The call waits until the
+    /// recipient has accepted the stream, [by default](PendingCall::timeout) for up to 10 s. If the
+    /// two members are connected and have capacity, this takes one round trip.
     ///
     /// If the recipient has no handler for streams, the first send or receive on the stream fails.
     ///
@@ -548,11 +565,12 @@ impl Client {
         self.default_topic().open_stream(to)
     }
 
-    /// Installs a renewed certificate (DER), which must have the same id and key as the current certificate.
+    /// Installs a renewed certificate (DER), which must have the same id and key as the current
+    /// certificate.
     ///
-    /// The member uses the certificate for new links, and distributes it to the other members. It also stores the
-    /// certificate in its data directory, if it has one. You do not need this method with automatic renewal; see
-    /// [`Builder::ca`](self::Builder::ca).
+    /// The member uses the certificate for new links, and distributes it to the other members. It
+    /// also stores the certificate in its data directory, if it has one. You do not need this
+    /// method with automatic renewal; see [`Builder::ca`](self::Builder::ca).
     pub async fn set_certificate(
         &self,
         certificate: impl Into<Vec<u8>>,
@@ -573,10 +591,11 @@ impl Client {
     /// Sets the content that this member gossips, up to [`GOSSIP_MAX`](ifrit_node::GOSSIP_MAX)
     /// bytes. `None` stops gossiping.
     ///
-    /// Use this method to build your own anti-entropy protocol. Once per [interval](Builder::gossip_interval), this
-    /// member picks the next of the rings in which Ifrit arranges all members. It sends the content to the nearest
-    /// live member in each direction on that ring. Recipients do not forward the content. An unresponsive recipient
-    /// does not delay the gossip to other members.
+    /// Use this method to build your own anti-entropy protocol. Once per
+    /// [interval](Builder::gossip_interval), this member picks the next of the rings in which Ifrit
+    /// arranges all members. It sends the content to the nearest live member in each direction on
+    /// that ring. Recipients do not forward the content. An unresponsive recipient does not delay
+    /// the gossip to other members.
     ///
     /// Recipients reply from [`Handlers::on_gossip`], and this member receives the replies in
     /// [`Handlers::on_gossip_reply`].
@@ -584,8 +603,8 @@ impl Client {
         self.retry(move |node, now| Ok(node.set_gossip(now, content.clone())?)).await
     }
 
-    /// Replaces the seeds, which are the addresses (`host:port`) of members to join through. Seeds in excess of
-    /// [`SEEDS_MAX`](ifrit_core::SEEDS_MAX) are ignored.
+    /// Replaces the seeds, which are the addresses (`host:port`) of members to join through. Seeds
+    /// in excess of [`SEEDS_MAX`](ifrit_core::SEEDS_MAX) are ignored.
     pub async fn set_seeds(&self, seeds: Vec<String>) -> Result<(), Stopped> {
         let address = self.shared.member.address.clone();
         self.apply(move |node, now| {

@@ -27,9 +27,9 @@ impl Client {
     /// Sets one tag and publishes it. The name and the other tags are unaffected, even if another
     /// task is changing them.
     ///
-    /// Tags are for facts that rarely change. If a member keeps changing its tags more often than once in 10 s, its
-    /// peers report a [`NoteFlood`](crate::Notice::NoteFlood). Publish data that changes often, such as load, as
-    /// [values](Client::values).
+    /// Tags are for facts that rarely change. If a member keeps changing its tags more often than
+    /// once in 10 s, its peers report a [`NoteFlood`](crate::Notice::NoteFlood). Publish data that
+    /// changes often, such as load, as [values](Client::values).
     ///
     /// # Errors
     /// Same as [`Client::set_tags`].

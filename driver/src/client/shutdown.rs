@@ -22,10 +22,12 @@ use std::{
 };
 
 impl Client {
-    /// Sets whether this member is [draining](super::Member::is_draining), and waits until the other members know.
+    /// Sets whether this member is [draining](super::Member::is_draining), and waits until the
+    /// other members know.
     ///
-    /// A draining member stays live and keeps serving, but owns no keys, and [`Snapshot::peers`](super::Snapshot::peers) omits it. Use this to
-    /// hand over a shard before the member leaves, for as long as that takes:
+    /// A draining member stays live and keeps serving, but owns no keys, and
+    /// [`Snapshot::peers`](super::Snapshot::peers) omits it. Use this to hand over a shard before
+    /// the member leaves, for as long as that takes:
     ///
     /// ```
     /// # async fn hand_over(_: &ifrit_driver::Client) {}
@@ -36,19 +38,20 @@ impl Client {
     /// # Ok(()) }
     /// ```
     ///
-    /// Handlers keep running meanwhile. One that changes an entry after its hand-over must forward the change to the
-    /// key's new owner.
+    /// Handlers keep running meanwhile. One that changes an entry after its hand-over must forward
+    /// the change to the key's new owner.
     ///
-    /// To fetch a shard before the member owns it, [start as draining](super::Builder::draining), and find its keys
-    /// with [`Snapshot::as_if_serving`](super::Snapshot::as_if_serving). The old owners keep taking writes until the
-    /// member stops draining, so they must then send it what has changed.
+    /// To fetch a shard before the member owns it, [start as draining](super::Builder::draining),
+    /// and find its keys with [`Snapshot::as_if_serving`](super::Snapshot::as_if_serving). The old
+    /// owners keep taking writes until the member stops draining, so they must then send it what
+    /// has changed.
     ///
-    /// The wait is an estimate, because no member acknowledges the flag. It takes half the gossip time (0.45 s on a
-    /// LAN), and as long again if the member has only just started or changed its tags. Members to which it has no
-    /// path yet learn of the flag later.
+    /// The wait is an estimate, because no member acknowledges the flag. It takes half the gossip
+    /// time (0.45 s on a LAN), and as long again if the member has only just started or changed its
+    /// tags. Members to which it has no path yet learn of the flag later.
     ///
-    /// `false` withdraws only your own reason: a member also drains while it leaves, until it has rejoined after
-    /// leaving, and while it is [lossy](super::Builder::drain_when_lossy).
+    /// `false` withdraws only your own reason: a member also drains while it leaves, until it has
+    /// rejoined after leaving, and while it is [lossy](super::Builder::drain_when_lossy).
     pub async fn set_draining(&self, is_draining: bool) -> Result<(), Stopped> {
         // This command fails only if the member has stopped, has left or is revoked.
         self.command(Command::SetDraining(is_draining)).await.map_err(|_| Stopped)?;
@@ -64,26 +67,29 @@ impl Client {
         self.wait(is_known).await
     }
 
-    /// Leaves the cluster without losing the work that the member has accepted. Its own new calls soon fail with
-    /// `Stopped`, so let your callers finish first.
+    /// Leaves the cluster without losing the work that the member has accepted. Its own new calls
+    /// soon fail with `Stopped`, so let your callers finish first.
     ///
-    /// Leaving has three steps. The first and the last step each take half the cluster's gossip time (0.45 s on a
-    /// LAN), so that all members learn of them.
+    /// Leaving has three steps. The first and the last step each take half the cluster's gossip
+    /// time (0.45 s on a LAN), so that all members learn of them.
     ///
-    /// 1. The member announces that it is [draining](super::Member::is_draining), and keeps serving while the
-    ///    announcement spreads. It skips this step if you have [set the flag](Client::set_draining) earlier. **If the
-    ///    member holds data, do so, and hand the data over before you call this method.**
-    /// 2. The member finishes its work, as in [`Client::stop`]. It also waits until its neighbours have its last
-    ///    [values](Client::values).
-    /// 3. The member tells all members that it has left, and stops. By then, [`Snapshot::owner`](super::Snapshot::owner) returns `None` on
-    ///    this member.
+    /// 1. The member announces that it is [draining](super::Member::is_draining), and keeps serving
+    ///    while the announcement spreads. It skips this step if you have [set the
+    ///    flag](Client::set_draining) earlier. **If the member holds data, do so, and hand the data
+    ///    over before you call this method.**
+    /// 2. The member finishes its work, as in [`Client::stop`]. It also waits until its neighbours
+    ///    have its last [values](Client::values).
+    /// 3. The member tells all members that it has left, and stops. By then,
+    ///    [`Snapshot::owner`](super::Snapshot::owner) returns `None` on this member.
     ///
-    /// A request that is routed with [`Snapshot::owner`](super::Snapshot::owner) or [`Client::watch`] therefore does not fail, provided that
-    /// it reaches the member before the first step ends. A later request, such as one that has waited for
-    /// [capacity](Client#isolation), fails with
-    /// `Refused` or `Unreachable`, and can safely be sent to the new owner.
+    /// A request that is routed with [`Snapshot::owner`](super::Snapshot::owner) or
+    /// [`Client::watch`] therefore does not fail, provided that it reaches the member before the
+    /// first step ends. A later request, such as one that has waited for
+    /// [capacity](Client#isolation), fails with `Refused` or `Unreachable`, and can safely be sent
+    /// to the new owner.
     ///
-    /// If your handlers observe [`Context::stopping`](super::Context::stopping), leaving takes about a second.
+    /// If your handlers observe [`Context::stopping`](super::Context::stopping), leaving takes
+    /// about a second.
     ///
     /// ```
     /// # async fn example(me: ifrit_driver::Client) -> Result<(), ifrit_driver::error::ShutdownError> {
@@ -93,11 +99,12 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// Returns the same errors as [`Client::stop`], and two more. The member has stopped in every case.
+    /// Returns the same errors as [`Client::stop`], and two more. The member has stopped in every
+    /// case.
     ///
     /// - [`ShutdownError::NotLeft`]: another task stopped the member before it had left.
-    /// - [`ShutdownError::Unheard`]: other members are live, but none of them has acknowledged the departure
-    ///   within half the gossip time (0.45 s by default).
+    /// - [`ShutdownError::Unheard`]: other members are live, but none of them has acknowledged the
+    ///   departure within half the gossip time (0.45 s by default).
     ///
     /// # Cancel safety
     /// If cancelled, the member may still shut down, but the outcome is not reported.
@@ -107,33 +114,38 @@ impl Client {
 
     /// Stops the member without telling its peers.
     ///
-    /// Use this method for a restart that takes less than the cluster's *patience*, which is the longest pause that
-    /// a member can take without being reported down. Calls to the member fail until it is back. To avoid that, use
-    /// [`Client::leave`].
+    /// Use this method for a restart that takes less than the cluster's *patience*, which is the
+    /// longest pause that a member can take without being reported down. Calls to the member fail
+    /// until it is back. To avoid that, use [`Client::leave`].
     ///
-    /// Stopping has three steps. The first two finish its work, and by default take at most 5 s together.
+    /// Stopping has three steps. The first two finish its work, and by default take at most 5 s
+    /// together.
     ///
-    /// 1. The member refuses new requests, streams and messages, and [`Client::stopping`] completes. The member
-    ///    waits until its handlers have returned and their responses are delivered.
-    /// 2. The member's own new calls fail with `Stopped`. The member waits for its calls that are in flight.
-    /// 3. The member closes its links, completes pending saves, and releases the socket and the data directory.
-    ///    This step takes at most 5 s.
+    /// 1. The member refuses new requests, streams and messages, and [`Client::stopping`]
+    ///    completes. The member waits until its handlers have returned and their responses are
+    ///    delivered.
+    /// 2. The member's own new calls fail with `Stopped`. The member waits for its calls that are
+    ///    in flight.
+    /// 3. The member closes its links, completes pending saves, and releases the socket and the
+    ///    data directory. This step takes at most 5 s.
     ///
     /// # Calls to the member itself
-    /// Such a call starts a handler, so a task that keeps calling could prolong the first step. Once the work for other
-    /// members is done, only handlers can therefore call their own member. Other tasks get `Stopped`.
+    /// Such a call starts a handler, so a task that keeps calling could prolong the first step.
+    /// Once the work for other members is done, only handlers can therefore call their own member.
+    /// Other tasks get `Stopped`.
     ///
     /// # Work that a shutdown does not wait for
-    /// A stream that this member has opened may be idle, so the member waits for such a stream only if it is being
-    /// finished. Complete your own transfers before you stop the member.
+    /// A stream that this member has opened may be idle, so the member waits for such a stream only
+    /// if it is being finished. Complete your own transfers before you stop the member.
     ///
-    /// The member waits only for connected neighbours to confirm this member's broadcasts. A member that is
-    /// unreachable can get those broadcasts later only from a member that is still running.
+    /// The member waits only for connected neighbours to confirm this member's broadcasts. A member
+    /// that is unreachable can get those broadcasts later only from a member that is still running.
     ///
     /// # Calling from a handler
-    /// **In one of the member's handlers**, this method and [`Client::leave`] only begin the shutdown, and return
-    /// at once. They cannot wait, because the shutdown itself waits for that handler and its response. `Ok` then
-    /// says nothing about the outcome. To learn the outcome, make the call in a spawned task.
+    /// **In one of the member's handlers**, this method and [`Client::leave`] only begin the
+    /// shutdown, and return at once. They cannot wait, because the shutdown itself waits for that
+    /// handler and its response. `Ok` then says nothing about the outcome. To learn the outcome,
+    /// make the call in a spawned task.
     ///
     /// # Errors
     /// Returns [`ShutdownError::Unfinished`] with the work that was cut off, if any. The member has
@@ -155,10 +167,11 @@ impl Client {
         self.shut_down(ShutdownMode::Abort, Duration::ZERO).await.map(drop)
     }
 
-    /// Completes when the member begins to refuse new work, because it is leaving or stopping for any reason.
+    /// Completes when the member begins to refuse new work, because it is leaving or stopping for
+    /// any reason.
     ///
-    /// Use this future as the shutdown signal of a server that runs on this member's streams. The future does not
-    /// keep the member running.
+    /// Use this future as the shutdown signal of a server that runs on this member's streams. The
+    /// future does not keep the member running.
     pub fn stopping(&self) -> impl Future<Output = ()> + Send + use<> {
         self.shared.member.stopping.wait()
     }
@@ -170,8 +183,8 @@ impl Client {
 
     /// Begins the shutdown, and waits for its outcome.
     ///
-    /// In one of the member's handlers, returns `None` at once, because the shutdown waits for that handler. An abort
-    /// does not, so it always waits for the outcome.
+    /// In one of the member's handlers, returns `None` at once, because the shutdown waits for that
+    /// handler. An abort does not, so it always waits for the outcome.
     async fn shut_down(
         &self,
         mode: ShutdownMode,

@@ -75,8 +75,8 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// Creates the snapshot of a ready member `me`, for tests of your own code. It has `me` and those
-    /// of `others` that are live. [`Member::placeholder`] creates such members.
+    /// Creates the snapshot of a ready member `me`, for tests of your own code. It has `me` and
+    /// those of `others` that are live. [`Member::placeholder`] creates such members.
     pub fn new(me: Member, others: impl IntoIterator<Item = Member>) -> Self {
         let mut roster = Roster {
             me: Arc::new(me.clone()),
@@ -155,8 +155,8 @@ impl Snapshot {
     /// Returns a snapshot with only the members that match `filter`, and without earlier
     /// [changes](Self::changes). Use it if only some members serve the keys.
     ///
-    /// A key has no owner while no member matches, even if the local member is ready. If all that match
-    /// are draining, they keep the keys.
+    /// A key has no owner while no member matches, even if the local member is ready. If all that
+    /// match are draining, they keep the keys.
     ///
     /// ```
     /// # fn example(me: &ifrit_driver::Client) {

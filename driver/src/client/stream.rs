@@ -19,13 +19,14 @@ use std::{
 /// A bidirectional message stream to another member. Messages arrive whole and in order. Each
 /// direction is closed independently.
 ///
-/// A receiver that stops reading applies back-pressure to the peer's [`StreamSender::send`], and blocks no other
-/// stream. An idle stream stays open for as long as the link between the two members, possibly for hours. A stream
-/// does not keep the member running.
+/// A receiver that stops reading applies back-pressure to the peer's [`StreamSender::send`], and
+/// blocks no other stream. An idle stream stays open for as long as the link between the two
+/// members, possibly for hours. A stream does not keep the member running.
 ///
-/// If either side drops the stream without having called [`finish`](Self::finish), the peer receives
-/// [`StreamError::Reset`]. An abandoned stream therefore never looks complete. A stream also fails as soon as the
-/// peer is down. If the peer had already finished its direction, however, its messages can still be read.
+/// If either side drops the stream without having called [`finish`](Self::finish), the peer
+/// receives [`StreamError::Reset`]. An abandoned stream therefore never looks complete. A stream
+/// also fails as soon as the peer is down. If the peer had already finished its direction, however,
+/// its messages can still be read.
 ///
 /// ```
 /// # use ifrit_driver::{Client, MemberId, error::StreamError};

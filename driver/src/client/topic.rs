@@ -13,12 +13,14 @@ use ifrit_core::BROADCAST_MAX;
 use ifrit_node::Target;
 use std::net::SocketAddr;
 
-/// A [`Client`] whose requests, streams and broadcasts go to the [handlers](super::Handlers::for_topic)
-/// for one topic. Created by [`Client::topic`]. It keeps the member running.
+/// A [`Client`] whose requests, streams and broadcasts go to the
+/// [handlers](super::Handlers::for_topic) for one topic. Created by [`Client::topic`]. It keeps the
+/// member running.
 ///
-/// If the recipient has no handler for the topic, a request fails with [`Code::NoHandler`](super::Code::NoHandler),
-/// and so does the first receive on a stream. Broadcasts need no handler: members forward all broadcasts, and
-/// ignore those for topics that they do not use.
+/// If the recipient has no handler for the topic, a request fails with
+/// [`Code::NoHandler`](super::Code::NoHandler), and so does the first receive on a stream.
+/// Broadcasts need no handler: members forward all broadcasts, and ignore those for topics that
+/// they do not use.
 #[derive(Clone, Debug)]
 pub struct TopicClient {
     client: Client,
@@ -95,12 +97,13 @@ impl TopicClient {
         })
     }
 
-    /// Limits this member's concurrent requests on this topic, to all members together, including the local one. The
-    /// limit applies to every handle for the topic. The default topic is `client.topic("")`.
+    /// Limits this member's concurrent requests on this topic, to all members together, including
+    /// the local one. The limit applies to every handle for the topic. The default topic is
+    /// `client.topic("")`.
     ///
-    /// Further requests wait, and fail with [`CallError::Busy`] if they wait too long. Set a limit if you upload to
-    /// many members over one narrow link; see [Overload](Client#overload). A request to a member that does not respond
-    /// keeps its place until it times out.
+    /// Further requests wait, and fail with [`CallError::Busy`] if they wait too long. Set a limit
+    /// if you upload to many members over one narrow link; see [Overload](Client#overload). A
+    /// request to a member that does not respond keeps its place until it times out.
     ///
     /// ```
     /// # async fn example(me: ifrit_driver::Client) -> Result<(), Box<dyn std::error::Error>> {

@@ -48,14 +48,14 @@ impl Client {
 /// known to be current.
 ///
 /// # Update rate
-/// A change normally reaches all members within a second. Every change creates work for all members, however, so a
-/// token bucket limits each member's changes (R29). This *budget* allows a burst of 16 KiB. It refills at 1 kB/s in
-/// a cluster of up to 19 members, and at 10 B/s in a cluster of 1,000 members. A change costs its size plus 768
-/// bytes.
+/// A change normally reaches all members within a second. Every change creates work for all
+/// members, however, so a token bucket limits each member's changes (R29). This *budget* allows a
+/// burst of 16 KiB. It refills at 1 kB/s in a cluster of up to 19 members, and at 10 B/s in a
+/// cluster of 1,000 members. A change costs its size plus 768 bytes.
 ///
-/// **A member can therefore make a burst of about 19 small changes. After that, it can make one change per second
-/// among 10 members, or one change per 90 s among 1,000 members.** Further changes, to any key, are coalesced and
-/// delayed. [`Scheduled::delay`] tells you for how long.
+/// **A member can therefore make a burst of about 19 small changes. After that, it can make one
+/// change per second among 10 members, or one change per 90 s among 1,000 members.** Further
+/// changes, to any key, are coalesced and delayed. [`Scheduled::delay`] tells you for how long.
 #[derive(Clone, Copy, Debug)]
 pub struct Values<'a>(&'a Client);
 
@@ -197,9 +197,9 @@ impl Values<'_> {
 
     /// Waits until this member has the values that the live members had published when it joined.
     ///
-    /// The wait does not cover members that started at the same time as this member, or later. It lasts at most for
-    /// the cluster's *detection bound*, the time that the rings need to detect a crash (23 s among 1,000 members on
-    /// a LAN).
+    /// The wait does not cover members that started at the same time as this member, or later. It
+    /// lasts at most for the cluster's *detection bound*, the time that the rings need to detect a
+    /// crash (23 s among 1,000 members on a LAN).
     ///
     /// Returns immediately if this member has joined and sees no other live member.
     pub async fn complete(self) -> Result<(), Stopped> {

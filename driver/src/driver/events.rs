@@ -80,7 +80,8 @@ impl Publish for Broadcast {
         }
     }
 
-    /// The queue holds as much as a member stores for its peers, so that a backlog that can be fetched also fits.
+    /// The queue holds as much as a member stores for its peers, so that a backlog that can be
+    /// fetched also fits.
     fn capacity(limits: &Limits) -> usize {
         limits.broadcast_bytes.max(BROADCAST_MAX + BROADCAST_OVERHEAD)
     }
@@ -130,7 +131,8 @@ struct EventQueue<T> {
     shares: Shares,
     /// The source that was served last.
     served: Source,
-    /// If the last item was a lag report, the gaps behind it. The subscriber may still be processing that report.
+    /// If the last item was a lag report, the gaps behind it. The subscriber may still be
+    /// processing that report.
     reported_gaps: BTreeMap<u64, Range<u64>>,
     len: usize,
     cost: usize,
@@ -243,8 +245,8 @@ impl<T: Publish> EventQueue<T> {
             }
         }
 
-        // The counts of missed items take memory too. Beyond a limit, they are merged into one count without a
-        // source.
+        // The counts of missed items take memory too. Beyond a limit, they are merged into one
+        // count without a source.
         if self.sources.len() > EVENTS_MAX && self.sources[&source].items.is_empty() {
             let missed = self.sources.remove(&source).map_or(0, |queue| queue.missed);
             self.source(None).missed += missed + 1;
@@ -290,7 +292,8 @@ impl<T: Publish> Subscription<T> {
 }
 
 impl Subscription<Broadcast> {
-    /// Empties the queue. Returns the ranges whose loss the subscriber has not processed, and then the unread items.
+    /// Empties the queue. Returns the ranges whose loss the subscriber has not processed, and then
+    /// the unread items.
     pub(super) fn take_unread(&self) -> Vec<Broadcast> {
         let mut queue = lock(&self.0);
         let mut unread = Vec::new();

@@ -1,4 +1,5 @@
-//! Runs the handlers for requests and gossip concurrently. Topics and their senders share the limit.
+//! Runs the handlers for requests and gossip concurrently. Topics and their senders share the
+//! limit.
 
 use super::{
     inbox::{AsyncFn, HandlerResult, JobId, Message, TaskResult},
@@ -31,19 +32,19 @@ type Source = (Option<Topic>, MemberId);
 pub(super) struct HandlerPool {
     timeout: Duration,
     jobs: BTreeMap<JobId, (Source, JobState)>,
-    /// The jobs that have a task. A cancelled job keeps its slot until its task has ended; otherwise a peer
-    /// could pile up tasks on a busy runtime by cancelling each request.
+    /// The jobs that have a task. A cancelled job keeps its slot until its task has ended;
+    /// otherwise a peer could pile up tasks on a busy runtime by cancelling each request.
     slots: Slots,
-    /// The jobs that wait for a slot. The node bounds their number, because it counts a request until the request
-    /// is answered or cancelled.
+    /// The jobs that wait for a slot. The node bounds their number, because it counts a request
+    /// until the request is answered or cancelled.
     waiting: RoundRobin<Source, JobId>,
 }
 
 /// Counts the running tasks against their topic's own limit, or else against the shared one.
 struct Slots {
     shared: Budget<Option<Topic>, MemberId>,
-    /// The free slots of each topic that has its own limit. The node enforces that limit too, but cannot know when a
-    /// cancelled task ends.
+    /// The free slots of each topic that has its own limit. The node enforces that limit too, but
+    /// cannot know when a cancelled task ends.
     free: BTreeMap<Option<Topic>, usize>,
 }
 
@@ -181,8 +182,8 @@ impl HandlerPool {
             self.resume(tasks, id);
         }
 
-        // The search above is bounded. It may have missed this source, or another source of the same topic, which
-        // may now be idle.
+        // The search above is bounded. It may have missed this source, or another source of the
+        // same topic, which may now be idle.
         self.resume_source(tasks, &source);
         if let Some(other) = self.waiting.any_of(&source.0).cloned() {
             self.resume_source(tasks, &other);

@@ -62,7 +62,8 @@ pub(crate) enum Call {
     },
     Send(OutgoingMessage),
     Broadcast(Topic, Bytes, BroadcastReply),
-    /// The position of a message or a broadcast in the sequencer. Handling it also handles all earlier calls there.
+    /// The position of a message or a broadcast in the sequencer. Handling it also handles all
+    /// earlier calls there.
     Ordered(Position<Self>),
     Register(Vec<Registration>, oneshot::Sender<Result<(), HandlerError>>),
     /// Evaluates a condition after each notification and at the given interval.
@@ -256,8 +257,8 @@ pub(crate) struct StreamHalf {
 
 /// Releases a half when the guard is dropped.
 ///
-/// A handler's task holds a reference to the guard during each poll. If the handler drops the half as it returns an
-/// error, the reset can therefore still carry the code of that error.
+/// A handler's task holds a reference to the guard during each poll. If the handler drops the half
+/// as it returns an error, the reset can therefore still carry the code of that error.
 pub(super) struct ReleaseGuard {
     id: StreamId,
     side: Side,
@@ -270,7 +271,8 @@ pub(super) struct ReleaseGuard {
 }
 
 impl ReleaseGuard {
-    /// Aborts the half with `code` when it is released, unless the application has chosen otherwise.
+    /// Aborts the half with `code` when it is released, unless the application has chosen
+    /// otherwise.
     pub(super) fn fail(&self, code: Code) {
         self.chosen().get_or_insert(Release::Abort(code));
     }

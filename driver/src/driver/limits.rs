@@ -22,22 +22,24 @@ const RECORD_BYTES: u64 = 1024 * 1024 * 1024;
 pub struct Limits {
     /// Maximum bytes of responses that wait to be sent (at least 2 MiB). Defaults to 320 MiB.
     ///
-    /// Each running request reserves as many bytes as its topic's recent responses had. When the limit is reached,
-    /// further requests wait. The limit can still be exceeded if hundreds of running handlers return larger
-    /// responses than they have reserved. The excess responses to the peer with the most unsent data are then
-    /// dropped.
+    /// Each running request reserves as many bytes as its topic's recent responses had. When the
+    /// limit is reached, further requests wait. The limit can still be exceeded if hundreds of
+    /// running handlers return larger responses than they have reserved. The excess responses to
+    /// the peer with the most unsent data are then dropped.
     pub response_bytes: usize,
-    /// Maximum number of events in the [history](crate::client::diagnostics::Diagnostics::history). Defaults to 4096.
+    /// Maximum number of events in the [history](crate::client::diagnostics::Diagnostics::history).
+    /// Defaults to 4096.
     pub history: usize,
-    /// Maximum bytes of broadcasts stored for forwarding to other members, and buffered per subscriber.
-    /// Each broadcast counts 512 bytes beyond its body. Defaults to 64 MiB.
+    /// Maximum bytes of broadcasts stored for forwarding to other members, and buffered per
+    /// subscriber. Each broadcast counts 512 bytes beyond its body. Defaults to 64 MiB.
     pub broadcast_bytes: usize,
-    /// Maximum number of requests that are handled concurrently (at least one), on the topics that have no
-    /// [limit of their own](crate::Handlers::concurrency). Further requests wait. Defaults to 8192.
+    /// Maximum number of requests that are handled concurrently (at least one), on the topics that
+    /// have no [limit of their own](crate::Handlers::concurrency). Further requests wait. Defaults
+    /// to 8192.
     ///
-    /// One topic can use half of the limit, and one sender's requests to one topic can use a third. Beyond those
-    /// shares, each sender can still have one running handler per topic. The last sixteenth of the limit is
-    /// reserved for topics that have no running handler.
+    /// One topic can use half of the limit, and one sender's requests to one topic can use a third.
+    /// Beyond those shares, each sender can still have one running handler per topic. The last
+    /// sixteenth of the limit is reserved for topics that have no running handler.
     pub handlers: usize,
     /// Timeout for handling a request. Defaults to 30 s.
     pub handler_timeout: Duration,
@@ -67,7 +69,8 @@ impl Limits {
     /// Returns the limits that the node enforces.
     pub(crate) fn of_node(&self) -> ifrit_node::NodeLimits {
         let mut node = ifrit_node::NodeLimits::default();
-        // Each outgoing call belongs to a caller that is waiting for it, and ends when that caller is dropped.
+        // Each outgoing call belongs to a caller that is waiting for it, and ends when that caller
+        // is dropped.
         node.outgoing_bytes = usize::MAX;
         node.response_bytes = self.response_bytes;
         node.history = self.history;

@@ -1,9 +1,9 @@
 //! Logs events. The last line about a member or a problem always shows its current state.
 //!
 //! The info level covers lasting changes and the end of problems, so a stable cluster logs nothing.
-//! Warnings need an operator's attention. Peers can trigger many events at will, so each [`EventGroup`]
-//! has a rate limit. A change of state that exceeds it is logged later, unless a newer change has
-//! replaced it.
+//! Warnings need an operator's attention. Peers can trigger many events at will, so each
+//! [`EventGroup`] has a rate limit. A change of state that exceeds it is logged later, unless a
+//! newer change has replaced it.
 
 use ifrit_core::{
     MemberId, Mono,

@@ -196,7 +196,8 @@ enum Phase {
     Stopping(Mono),
     /// The member was aborted. An in-flight save has until this deadline to complete.
     Aborted(Mono),
-    /// The member was shut down while it was unannounced, so there is nothing to finish or to announce.
+    /// The member was shut down while it was unannounced, so there is nothing to finish or to
+    /// announce.
     Discarded,
 }
 
@@ -267,7 +268,8 @@ impl<R: Runtime> Driver<R> {
         self.tasks.results.clone()
     }
 
-    /// Runs the event loop until a client stops it or the last client is dropped. Then fires `closed`.
+    /// Runs the event loop until a client stops it or the last client is dropped. Then fires
+    /// `closed`.
     pub(crate) async fn run(self, closed: Trigger) {
         // Even after a panic, the driver is dropped before `closed`.
         let (outcome, waiters) = self.run_until_stopped().await;
@@ -333,8 +335,8 @@ impl<R: Runtime> Driver<R> {
     fn turn(&mut self, reason: WakeReason) -> bool {
         let mut now = self.now();
 
-        // The node fires its timers and reads its links only once its other output has been taken. New input could
-        // keep producing such output, so input waits until the node is idle.
+        // The node fires its timers and reads its links only once its other output has been taken.
+        // New input could keep producing such output, so input waits until the node is idle.
         if !self.has_output() {
             now = self.handle_input(now, reason);
         }
@@ -514,8 +516,8 @@ impl<R: Runtime> Driver<R> {
                 }
                 NodeOutput::Packet { to, local, segment, bytes, reply: Some(reply), .. } => {
                     let path = Path { to, local };
-                    // The core's own packets, such as answers, may come from another port. QUIC's replies must come
-                    // from the member's port.
+                    // The core's own packets, such as answers, may come from another port. QUIC's
+                    // replies must come from the member's port.
                     if cluster.is_packet(bytes) {
                         self.udp.send_answer(path, bytes, reply, now.mono);
                     } else {
@@ -556,7 +558,8 @@ impl<R: Runtime> Driver<R> {
             None => return,
         }
 
-        // If the blocked handlers hold all permits, no further one is spawned. An empty task stands in for it.
+        // If the blocked handlers hold all permits, no further one is spawned. An empty task stands
+        // in for it.
         if is_handling && !self.tasks.starts.is_waiting() {
             self.tasks.spawn_handler(async {});
         }
@@ -589,7 +592,8 @@ impl<R: Runtime> Driver<R> {
                 self.log.write(&event, now.mono);
                 self.events.publish(&event);
 
-                // A running member cannot change its id, so it must restart to use the new identity.
+                // A running member cannot change its id, so it must restart to use the new
+                // identity.
                 if let Event::Notice(Notice::IdentityReplaced { .. }) = *event {
                     self.begin_shutdown(now, ShutdownMode::Stop, DRAIN_TIMEOUT);
                 }
@@ -863,8 +867,8 @@ impl<R: Runtime> Driver<R> {
         }
     }
 
-    /// Returns `true` if only the application's own calls remain to be drained. New calls then fail. Otherwise, a
-    /// task that keeps calling would keep the member running until the deadline.
+    /// Returns `true` if only the application's own calls remain to be drained. New calls then
+    /// fail. Otherwise, a task that keeps calling would keep the member running until the deadline.
     fn is_winding_down(&self) -> bool {
         match self.node.shutdown_phase() {
             _ if !self.is_alive() => true,
@@ -877,8 +881,9 @@ impl<R: Runtime> Driver<R> {
         }
     }
 
-    /// Returns `true` if a new request or stream fails because of the shutdown. A call to the local member starts a
-    /// handler, so it is allowed only while it may be part of work that was already accepted.
+    /// Returns `true` if a new request or stream fails because of the shutdown. A call to the local
+    /// member starts a handler, so it is allowed only while it may be part of work that was already
+    /// accepted.
     fn rejects_call(&self, to: Option<MemberId>, is_from_handler: bool) -> bool {
         let me = self.node.view().me();
         if self.node.shutdown_phase() != ShutdownPhase::Finishing

@@ -16,8 +16,8 @@ use std::{
 /// Time for which a socket waits for answers after its last probe. Exceeds any preset's round trip.
 const LINGER: Duration = Duration::from_secs(5);
 
-/// The sockets are not registered with the runtime, but are read in every turn. That is soon enough, because a
-/// liveness check fails only when a timer fires, and every timer starts a turn.
+/// The sockets are not registered with the runtime, but are read in every turn. That is soon
+/// enough, because a liveness check fails only when a timer fires, and every timer starts a turn.
 pub(super) struct Overflow {
     /// The open sockets, oldest first.
     sockets: VecDeque<OverflowSocket>,

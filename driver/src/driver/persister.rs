@@ -146,8 +146,8 @@ impl Persister {
         }
     }
 
-    /// Returns `true` if a save of this kind is pending and may start. A certificate is unusable without its root,
-    /// so it waits until the root is saved.
+    /// Returns `true` if a save of this kind is pending and may start. A certificate is unusable
+    /// without its root, so it waits until the root is saved.
     fn is_ready(&self, kind: usize) -> bool {
         let awaits_root = kind == CERTIFICATE && self.failed[ROOT];
         self.pending[kind].is_some() && !self.failed[kind] && !awaits_root
@@ -173,8 +173,8 @@ impl Persister {
     }
 }
 
-/// Returns the index of a kind of save, in order of urgency. Epoch ceilings come first, because new notes wait for
-/// them.
+/// Returns the index of a kind of save, in order of urgency. Epoch ceilings come first, because new
+/// notes wait for them.
 fn slot(data: &Save) -> usize {
     match data {
         Save::EpochCeiling(_) => 0,

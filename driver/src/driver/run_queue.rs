@@ -1,4 +1,5 @@
-//! Reads how long the event loop's thread has waited for a CPU. The core derives its slowdown from that (R25).
+//! Reads how long the event loop's thread has waited for a CPU. The core derives its slowdown from
+//! that (R25).
 
 use ifrit_core::Mono;
 use std::{fs::File, io, time::Duration};
@@ -16,7 +17,8 @@ pub(super) struct RunQueue {
 }
 
 impl RunQueue {
-    /// Opens the statistics of the calling thread, or returns `None` if the OS does not provide them.
+    /// Opens the statistics of the calling thread, or returns `None` if the OS does not provide
+    /// them.
     #[expect(
         clippy::disallowed_methods,
         reason = "only a member with a real thread of its own reads this"

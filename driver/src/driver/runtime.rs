@@ -92,7 +92,8 @@ pub trait Runtime: Clone + Send + Sync + 'static {
         self.spawn_blocking(work)
     }
 
-    /// Returns the machine's connections, name lookups, randomness and files. Defaults to the operating system.
+    /// Returns the machine's connections, name lookups, randomness and files. Defaults to the
+    /// operating system.
     fn host(&self) -> Arc<dyn Host> {
         host::system()
     }
@@ -145,7 +146,8 @@ pub trait Socket: Send + Sync + 'static {
     fn batch_max(&self) -> usize;
 
     /// Returns `true` if the OS's send buffer is at least half full; see
-    /// [`Udp::is_congested`](super::Udp::is_congested). The event loop then reserves the other half for links.
+    /// [`Udp::is_congested`](super::Udp::is_congested). The event loop then reserves the other half
+    /// for links.
     fn is_congested(&self) -> bool {
         false
     }

@@ -3,7 +3,8 @@
 //! Some errors are routine: MTU discovery sends packets that are too large, and a peer may
 //! advertise an address in a family that has no route. Two patterns are not:
 //!
-//! - The host rejects a packet as too large, although the packet is within the size that QUIC requires.
+//! - The host rejects a packet as too large, although the packet is within the size that QUIC
+//!   requires.
 //! - Every packet fails for a while.
 
 use ifrit_core::Mono;
@@ -12,7 +13,8 @@ use std::{io, net::SocketAddr, time::Duration};
 
 /// The size of packet that QUIC requires of every path (RFC 9000, section 14).
 const QUIC_PACKET: usize = 1200;
-/// If no send has succeeded for this long, the fault is attributed to this host rather than to a peer.
+/// If no send has succeeded for this long, the fault is attributed to this host rather than to a
+/// peer.
 const OUTAGE: Duration = Duration::from_secs(5);
 /// Time without a failure after which the fault ends. Handshakes, the only large packets of a
 /// member without links, can be 15 s apart.

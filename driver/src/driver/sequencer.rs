@@ -1,7 +1,7 @@
 //! Keeps calls in order, although callers that wait for a full channel can overtake each other.
 //!
-//! A caller leaves its call here, and sends only its position through the channel. A fair lock would do too, but
-//! a caller that is not being polled would then block all others.
+//! A caller leaves its call here, and sends only its position through the channel. A fair lock
+//! would do too, but a caller that is not being polled would then block all others.
 
 use std::{
     collections::BTreeMap,

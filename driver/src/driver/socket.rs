@@ -1,13 +1,15 @@
 //! A socket wrapper with small send and receive buffers.
 //!
-//! While a packet waits for ARP or neighbour discovery, Linux counts it against its socket's send buffer for three
-//! seconds. A few hundred packets to absent hosts on the local subnet can therefore fill the buffer, so that the
-//! member cannot send anything. To prevent that, half of the buffer is reserved for links. While the other half is
-//! full, other packets are sent as follows:
+//! While a packet waits for ARP or neighbour discovery, Linux counts it against its socket's send
+//! buffer for three seconds. A few hundred packets to absent hosts on the local subnet can
+//! therefore fill the buffer, so that the member cannot send anything. To prevent that, half of the
+//! buffer is reserved for links. While the other half is full, other packets are sent as follows:
 //!
-//! - A probe, which may be for a dead host, goes through an overflow socket that waits for the answer.
-//! - A reply to an unauthenticated packet, whose source may be spoofed, uses the member's socket within a small
-//!   budget. There is one budget for the addresses of live members, and one for all other addresses.
+//! - A probe, which may be for a dead host, goes through an overflow socket that waits for the
+//!   answer.
+//! - A reply to an unauthenticated packet, whose source may be spoofed, uses the member's socket
+//!   within a small budget. There is one budget for the addresses of live members, and one for all
+//!   other addresses.
 //! - An answer to a probe that exceeds its budget goes through a separate overflow socket.
 //! - A QUIC reply that exceeds its budget is dropped, because it must come from the member's port.
 
@@ -32,10 +34,11 @@ use std::{
 /// tail-dropped, as in a router, and QUIC retransmits their contents.
 pub(super) const SEND_QUEUE_MAX: usize = 64;
 
-/// Maximum number of sockets for probes. Each holds about 400 probes, so together they cover the liveness checks of
-/// 900 dead hosts. Beyond that, the oldest socket is closed early.
+/// Maximum number of sockets for probes. Each holds about 400 probes, so together they cover the
+/// liveness checks of 900 dead hosts. Beyond that, the oldest socket is closed early.
 const PROBE_SOCKETS_MAX: usize = 64;
-/// Maximum number of sockets for answers. An answer gets no response, so a full socket can simply be replaced.
+/// Maximum number of sockets for answers. An answer gets no response, so a full socket can simply
+/// be replaced.
 const ANSWER_SOCKETS_MAX: usize = 1;
 /// Rate at which replies of each [kind](Reply) may use the reserved half of the send buffer, so
 /// that peers can connect to a member that is busy sending. Three seconds' worth is at most 70 kB.

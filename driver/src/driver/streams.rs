@@ -59,8 +59,8 @@ impl Waiters {
         }
     }
 
-    /// Ends the halves that were released without an error. Returns `true` if nothing remains to be done
-    /// for this stream.
+    /// Ends the halves that were released without an error. Returns `true` if nothing remains to be
+    /// done for this stream.
     fn wind_down(&mut self, mut stream: Stream<'_>) -> bool {
         if self.is_finishing && self.send.is_none() {
             self.is_finishing = false;
@@ -243,7 +243,8 @@ impl StreamMux {
         }
     }
 
-    /// Returns the number of streams that the node has yet to be told to finish. Takes O(streams) time.
+    /// Returns the number of streams that the node has yet to be told to finish. Takes O(streams)
+    /// time.
     pub(crate) fn finishing(&self) -> usize {
         self.streams.values().filter(|waiters| waiters.is_finishing).count()
     }

@@ -51,8 +51,8 @@ where
         _ = guard_released.await;
     });
 
-    // A tuple drops its fields in order. `running` must go first, or dropping the guard would wait for it and block
-    // the application's runtime.
+    // A tuple drops its fields in order. `running` must go first, or dropping the guard would wait
+    // for it and block the application's runtime.
     let in_use = (running, release_guard);
     let (keep_until_exit, kept) = oneshot::channel();
 
@@ -72,8 +72,8 @@ where
                 event_loop.await;
             }
             Some(Err(error)) => _ = outcome_tx.send(Err(error)),
-            // The start was cancelled, but its blocking work may still write to the directory. The executor waits
-            // for that work as it shuts down.
+            // The start was cancelled, but its blocking work may still write to the directory. The
+            // executor waits for that work as it shuts down.
             None => _ = keep_until_exit.send(in_use),
         }
     };

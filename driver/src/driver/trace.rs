@@ -22,7 +22,8 @@ use std::{
 /// Maximum number of chunks queued for the writer thread. Each chunk holds at most 4 MiB. Further
 /// data stays in the recorder, which has the same limit, for a total of 24 MiB.
 const CHUNKS_MAX: usize = 4;
-/// Maximum number of traces of earlier generations, so that a crash loop does not fill the directory.
+/// Maximum number of traces of earlier generations, so that a crash loop does not fill the
+/// directory.
 const OLD_TRACES_MAX: usize = 20;
 
 /// The event loop's handle to the writer thread.
@@ -42,9 +43,9 @@ pub(crate) struct TraceTail {
 }
 
 impl TraceWriter {
-    /// Creates the trace file, after rotating the traces of earlier generations so that all traces together stay
-    /// within `limit` bytes. This function blocks. If startup fails later, an empty file is left behind, which is
-    /// reused at the next startup.
+    /// Creates the trace file, after rotating the traces of earlier generations so that all traces
+    /// together stay within `limit` bytes. This function blocks. If startup fails later, an empty
+    /// file is left behind, which is reused at the next startup.
     pub(crate) fn create(path: &Path, limit: u64) -> io::Result<Self> {
         rotate(path, limit / 2)?;
         let output = Capped { file: create_private(path)?, left: limit / 2 };

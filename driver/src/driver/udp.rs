@@ -76,7 +76,8 @@ impl Udp {
         sent
     }
 
-    /// Returns `true` if `socket` is not writable. On Linux, that is the case once half of the send buffer is full.
+    /// Returns `true` if `socket` is not writable. On Linux, that is the case once half of the send
+    /// buffer is full.
     #[cfg_attr(not(unix), expect(unused_variables))]
     pub fn is_congested(socket: &impl AsSocket) -> bool {
         #[cfg(unix)]

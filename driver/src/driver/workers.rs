@@ -18,8 +18,9 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-/// Number of messages that are accepted ahead of their handler while a handler awaits `send`. Otherwise two
-/// handlers that send to each other would deadlock at once. A stop must have time to handle this many.
+/// Number of messages that are accepted ahead of their handler while a handler awaits `send`.
+/// Otherwise two handlers that send to each other would deadlock at once. A stop must have time to
+/// handle this many.
 const MESSAGES_AHEAD: usize = 16;
 /// Number of items after which a task yields, in case its handler never does.
 const ITEMS_PER_YIELD: usize = 32;
@@ -72,8 +73,8 @@ impl BroadcastWorker {
     }
 }
 
-/// Runs the message handler. A sender gets `Ok` only when the handler takes its message, so an orderly stop loses no
-/// accepted message. The senders' windows bound the queue.
+/// Runs the message handler. A sender gets `Ok` only when the handler takes its message, so an
+/// orderly stop loses no accepted message. The senders' windows bound the queue.
 pub(super) struct MessageWorker {
     handler: AsyncFn<Message>,
     queue: Arc<Mutex<MessageQueue>>,
@@ -143,8 +144,8 @@ impl MessageWorker {
         self.is_running = false;
     }
 
-    /// Starts a task if there are messages and no task is running. Returns the responses that are due: each
-    /// message's sender, and whether the message is accepted.
+    /// Starts a task if there are messages and no task is running. Returns the responses that are
+    /// due: each message's sender, and whether the message is accepted.
     pub(super) fn run<R: Runtime>(
         &mut self,
         demand: Demand,

@@ -60,8 +60,8 @@ impl EnrolError {
         }
     }
 
-    /// Returns `true` if the error depends on a clock, the network or the CA's state, and so may end
-    /// by itself. Otherwise, only another invite, directory or setting can help.
+    /// Returns `true` if the error depends on a clock, the network or the CA's state, and so may
+    /// end by itself. Otherwise, only another invite, directory or setting can help.
     pub fn is_transient(&self) -> bool {
         use Reason::{OtherCluster, Proxy, Revoked, Undialable};
 
@@ -119,7 +119,8 @@ pub(super) enum Reason {
     /// A certificate is not valid according to the local clock.
     #[error("{0}")]
     Clock(String),
-    /// One side has rejected a date, and the CA's clock differs from the local one by more than the max clock skew.
+    /// One side has rejected a date, and the CA's clock differs from the local one by more than the
+    /// max clock skew.
     #[error(
         "the CA's clock is {} this machine's, so they disagree on which certificates and invites are valid: \
          synchronise the one that is wrong (NTP)",
@@ -248,17 +249,18 @@ impl Reason {
         )
     }
 
-    /// Returns `true` if a renewal may have failed because the CA does not accept the certificate. That includes a
-    /// rate limit: renewals with such a certificate count against the limit of their source address, whereas
-    /// enrolments do not.
+    /// Returns `true` if a renewal may have failed because the CA does not accept the certificate.
+    /// That includes a rate limit: renewals with such a certificate count against the limit of
+    /// their source address, whereas enrolments do not.
     pub(super) fn may_be_unrenewable(&self) -> bool {
         matches!(self, Self::NotRenewable | Self::RateLimited)
     }
 
-    /// Returns the error to report if this one occurred with an invite, after a renewal had failed with `renewal`.
+    /// Returns the error to report if this one occurred with an invite, after a renewal had failed
+    /// with `renewal`.
     ///
-    /// An unusable invite is not a permanent error here. It is often left over from the first start, and the next
-    /// renewal may succeed, for example once the clocks are correct.
+    /// An unusable invite is not a permanent error here. It is often left over from the first
+    /// start, and the next renewal may succeed, for example once the clocks are correct.
     pub(super) fn after_renewal(self, renewal: Self) -> Self {
         if !matches!(self, Self::UnknownInvite | Self::UsedUpInvite | Self::WithdrawnInvite) {
             return self;

@@ -89,7 +89,8 @@ pub fn perform_on(host: &dyn Host, request: CaRequest) -> CaResponse {
     CaResponse { result, requested: Some(now), ca_time }
 }
 
-/// Renews a running member's certificate. If the CA refuses to renew it, enrols again with the member's invite.
+/// Renews a running member's certificate. If the CA refuses to renew it, enrols again with the
+/// member's invite.
 fn renew_or_enrol(
     host: &dyn Host,
     ca: &str,
@@ -149,8 +150,8 @@ pub fn request(
     request_enrolment(&System, invite, key, None, addr, now).map_err(EnrolError)
 }
 
-/// Requests a renewed certificate, with the same id and key, from the CA at `ca` (`host:port`). Writes nothing to
-/// disk.
+/// Requests a renewed certificate, with the same id and key, from the CA at `ca` (`host:port`).
+/// Writes nothing to disk.
 ///
 /// # Errors
 /// Returns an [`EnrolError`] if the CA is unreachable, rejects the request or sends an invalid

@@ -191,7 +191,8 @@ fn request_certificate(
     Ok(Enrolment { identity, contacts: response.contacts })
 }
 
-/// Returns the error for a CA whose clock differs from the local one by more than the cluster tolerates.
+/// Returns the error for a CA whose clock differs from the local one by more than the cluster
+/// tolerates.
 fn clock_skew(ca_time: Wall, now: Wall, max_clock_skew: Duration) -> Option<Reason> {
     let is_skewed = Duration::from_millis(ca_time.as_unix_millis().abs_diff(now.as_unix_millis()))
         > max_clock_skew;

@@ -33,7 +33,8 @@ use std::net::SocketAddr;
 /// | a revoked member | [`Revoked`](super::EnrolErrorKind::Revoked) |
 /// | a member of a cluster other than the invite's | an error |
 ///
-/// A member that has enrolled trusts only its stored root and that root's successors, whatever root the invite names.
+/// A member that has enrolled trusts only its stored root and that root's successors, whatever root
+/// the invite names.
 ///
 /// A damaged key is renamed, never overwritten. If the directory is read-only, a renewed
 /// certificate is used without being saved. `addrs` are the addresses at which peers will reach
@@ -124,8 +125,8 @@ fn obtain_with_invite(
 /// | another workload's identity | a new key, enrolled with the token |
 /// | an expired identity, or none | renewed or enrolled with the token |
 ///
-/// An unreadable token does not yield [`Revoked`](super::EnrolErrorKind::Revoked), because the next token may belong to a new workload
-/// that replaces the revoked member.
+/// An unreadable token does not yield [`Revoked`](super::EnrolErrorKind::Revoked), because the next
+/// token may belong to a new workload that replaces the revoked member.
 ///
 /// # Errors
 /// See [`obtain_identity`].

@@ -23,9 +23,10 @@ pub struct Untrusted {
 /// There are three exceptions, for the volumes of Kubernetes:
 ///
 /// - Write permissions are ignored on a read-only file system, such as a Secret.
-/// - The primary group of this process may have write permission. If the directory is set-group-ID, as `fsGroup`
-///   leaves it, so may the process's other groups.
-/// - A volume that root owns may be world-writable, as an `emptyDir` is. The files in it are still checked.
+/// - The primary group of this process may have write permission. If the directory is set-group-ID,
+///   as `fsGroup` leaves it, so may the process's other groups.
+/// - A volume that root owns may be world-writable, as an `emptyDir` is. The files in it are still
+///   checked.
 ///
 /// On platforms other than Unix, nothing is checked.
 ///
@@ -45,7 +46,8 @@ pub fn check_trusted(dir: &Path, files: &[&str]) -> Result<(), Untrusted> {
 /// It checks the open descriptor, so the file cannot be swapped after the check.
 ///
 /// # Errors
-/// Fails if the file is unreadable, or with [`io::ErrorKind::PermissionDenied`] if it is not trusted.
+/// Fails if the file is unreadable, or with [`io::ErrorKind::PermissionDenied`] if it is not
+/// trusted.
 pub fn read_trusted(path: &Path) -> io::Result<Vec<u8>> {
     let mut file = File::open(path)?;
     let dir = path.with_file_name(".");

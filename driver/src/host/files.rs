@@ -1,4 +1,5 @@
-//! File operations that consist of several calls. After a crash, a file has either its old or its new contents.
+//! File operations that consist of several calls. After a crash, a file has either its old or its
+//! new contents.
 
 use super::{File, FileKind, Host};
 use data_encoding::HEXLOWER;
@@ -30,8 +31,9 @@ impl dyn Host {
         self.read(path)
     }
 
-    /// Atomically replaces the contents of `path` with `bytes`, which only this user can then read. Writes a
-    /// temporary file in the same directory, syncs and renames it, then syncs the directory.
+    /// Atomically replaces the contents of `path` with `bytes`, which only this user can then read.
+    /// Writes a temporary file in the same directory, syncs and renames it, then syncs the
+    /// directory.
     ///
     /// # Errors
     /// On error, the old file is left intact and the temporary file is removed.
@@ -39,8 +41,8 @@ impl dyn Host {
         self.replace(path, bytes, None)
     }
 
-    /// Like `write_atomic`, but first renames the old file to `previous`. Between the two renames, only
-    /// `previous` exists.
+    /// Like `write_atomic`, but first renames the old file to `previous`. Between the two renames,
+    /// only `previous` exists.
     pub(crate) fn replace(
         &self,
         path: &Path,
@@ -83,7 +85,8 @@ impl dyn Host {
         Ok((path, file))
     }
 
-    /// Removes the temporary files that killed processes have left in `dir`. No other process may be writing to it.
+    /// Removes the temporary files that killed processes have left in `dir`. No other process may
+    /// be writing to it.
     ///
     /// # Errors
     /// Fails if the directory cannot be listed, or is not writable.

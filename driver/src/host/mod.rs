@@ -1,7 +1,7 @@
 //! The machine on which a member or a CA runs: its connections, name lookups, randomness and files.
 //!
-//! Enrolment, the data directory and the CA reach the operating system only through a [`Host`], so the simulator
-//! can run them unchanged. The default host is [`System`], the real operating system.
+//! Enrolment, the data directory and the CA reach the operating system only through a [`Host`], so
+//! the simulator can run them unchanged. The default host is [`System`], the real operating system.
 
 mod access;
 mod files;
@@ -33,22 +33,26 @@ use std::{
     time::Duration,
 };
 
-/// The blocking services of an operating system. Timers, tasks and a member's UDP socket belong to the runtime.
+/// The blocking services of an operating system. Timers, tasks and a member's UDP socket belong to
+/// the runtime.
 ///
-/// Errors have the same [kinds](io::ErrorKind) as the errors of `std`. Atomic writes and other sequences of calls
-/// are methods of `dyn Host`, so that they are the same for every implementation.
+/// Errors have the same [kinds](io::ErrorKind) as the errors of `std`. Atomic writes and other
+/// sequences of calls are methods of `dyn Host`, so that they are the same for every
+/// implementation.
 pub trait Host: fmt::Debug + Send + Sync + 'static {
     /// Resolves `host:port`. May block for a minute if the name server does not respond.
     fn resolve(&self, name: &str) -> io::Result<Vec<SocketAddr>>;
 
-    /// Returns the local address from which packets to `target` would be sent. Sends nothing, and does not block.
+    /// Returns the local address from which packets to `target` would be sent. Sends nothing, and
+    /// does not block.
     fn source_towards(&self, target: SocketAddr) -> Option<IpAddr>;
 
-    /// Opens a TCP connection to `host:port`. The lookup, the handshake and all reads and writes share `timeout`.
+    /// Opens a TCP connection to `host:port`. The lookup, the handshake and all reads and writes
+    /// share `timeout`.
     fn connect(&self, addr: &str, timeout: Duration) -> io::Result<Box<dyn Connection>>;
 
-    /// Probes members as their peers do (R10). Returns `true` if any target answers, and fails if no probe can be
-    /// sent.
+    /// Probes members as their peers do (R10). Returns `true` if any target answers, and fails if
+    /// no probe can be sent.
     fn probe(&self, targets: &[ProbeTarget], cluster: &ClusterParams) -> io::Result<bool>;
 
     /// Returns an environment variable.
@@ -66,7 +70,8 @@ pub trait Host: fmt::Debug + Send + Sync + 'static {
     /// Opens an existing file for reading and writing.
     fn open(&self, path: &Path) -> io::Result<Box<dyn File>>;
 
-    /// Creates a file that only this user can access. Fails if the name is taken, even by a symbolic link.
+    /// Creates a file that only this user can access. Fails if the name is taken, even by a
+    /// symbolic link.
     fn create(&self, path: &Path) -> io::Result<Box<dyn File>>;
 
     /// Renames a file or directory, replacing any file at `to`.

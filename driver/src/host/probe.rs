@@ -1,7 +1,8 @@
 //! Checks whether a member answers at the addresses that it advertises.
 //!
-//! The CA sends the same probe as a member (R10), so an answer proves who is at the address. This also reveals
-//! problems that the member cannot see itself, such as an address behind a NAT or a firewall.
+//! The CA sends the same probe as a member (R10), so an answer proves who is at the address. This
+//! also reveals problems that the member cannot see itself, such as an address behind a NAT or a
+//! firewall.
 #![expect(clippy::disallowed_methods, reason = "this is part of `System`")]
 
 use super::ProbeTarget;
@@ -18,8 +19,8 @@ use std::{
 const ATTEMPTS: u32 = 3;
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// Returns `true` if any of the `targets` answers. Blocks for about a second per address family. The first target
-/// is probed first, so the other targets usually need no probe.
+/// Returns `true` if any of the `targets` answers. Blocks for about a second per address family.
+/// The first target is probed first, so the other targets usually need no probe.
 ///
 /// # Errors
 /// Returns an error if this host cannot send to any of them.
@@ -44,8 +45,8 @@ fn probe_family(targets: &[ProbeTarget], cluster: &ClusterParams) -> io::Result<
     }
 
     for _ in 0..ATTEMPTS {
-        // An address without a route counts as one that does not answer. It is an error only if no address has a
-        // route.
+        // An address without a route counts as one that does not answer. It is an error only if no
+        // address has a route.
         let sent = targets.iter().map(|target| prober.send(target));
         sent.reduce(io::Result::or).transpose()?;
 
@@ -92,8 +93,8 @@ impl Prober {
         }
     }
 
-    /// Returns `true` if `bytes` answer a pending probe. Removes the nonce first, so that each probe costs at most
-    /// one signature check.
+    /// Returns `true` if `bytes` answer a pending probe. Removes the nonce first, so that each
+    /// probe costs at most one signature check.
     fn is_answer(&mut self, bytes: &[u8]) -> bool {
         let Some(nonce) = ExternalProbe::answered_nonce(bytes, &self.cluster) else { return false };
         let Some(ProbeTarget { member, key, .. }) = self.pending.remove(&nonce) else {
@@ -121,7 +122,8 @@ mod tests {
     use ifrit_node::{Node, NodeConfig, NodeInput, NodeOutput};
     use std::thread;
 
-    /// Probes a member that sends junk ahead of each answer. `change` edits what the CA expects of it.
+    /// Probes a member that sends junk ahead of each answer. `change` edits what the CA expects of
+    /// it.
     fn probe_member(change: impl FnOnce(&mut ProbeTarget)) -> bool {
         let clock = Clock::system();
         let (_, root) = enrol::create_open_cluster(&Default::default(), clock.now().wall).unwrap();

@@ -222,8 +222,8 @@ impl File for SystemFile {
 impl Lock for SystemFile {}
 
 impl Drop for SystemFile {
-    /// Closing the file is not enough to unlock it: a child process that another thread is spawning shares the
-    /// descriptor until it calls `exec`.
+    /// Closing the file is not enough to unlock it: a child process that another thread is spawning
+    /// shares the descriptor until it calls `exec`.
     fn drop(&mut self) {
         _ = self.file.unlock();
     }

@@ -1,5 +1,5 @@
-//! Definitions of all metrics. The repository's `docs/reference/metrics.md` is generated from this list, and tests check
-//! both against a running member.
+//! Definitions of all metrics. The repository's `docs/reference/metrics.md` is generated from this
+//! list, and tests check both against a running member.
 
 use super::sample::MetricsSample;
 use ifrit_core::view::{Readiness, RoundTrips, State};

@@ -11,7 +11,8 @@ use std::{
     time::Duration,
 };
 
-/// Maximum number of members that a metric names. It bounds the number of time series after a mass failure.
+/// Maximum number of members that a metric names. It bounds the number of time series after a mass
+/// failure.
 const NAMED_MAX: usize = 64;
 
 /// A snapshot of the stats from which the [`METRICS`](super::METRICS) are derived.
@@ -58,12 +59,13 @@ pub struct MetricsSample {
     pub dropped_log_lines: u64,
     /// The 64 members that went down last, each with the time for which it has been down.
     pub down: Vec<(Member, Duration)>,
-    /// The name of each open problem, and the display name of the member that it concerns or else an empty
-    /// string. At most 64 of each kind.
+    /// The name of each open problem, and the display name of the member that it concerns or else
+    /// an empty string. At most 64 of each kind.
     pub problems: Vec<(&'static str, String)>,
     /// Time of the CA's last response, in seconds since the Unix epoch.
     pub ca_heard_s: Option<u64>,
-    /// Statistics of service discovery. Empty unless the owner of the catalog sets them, as the agent does.
+    /// Statistics of service discovery. Empty unless the owner of the catalog sets them, as the
+    /// agent does.
     pub services: ServiceStats,
 }
 

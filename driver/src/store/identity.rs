@@ -84,8 +84,8 @@ impl<'a> IdentityFiles<'a> {
         Self { host, dir }
     }
 
-    /// Returns `true` unless the certificate is known to be missing. It is written last, so enrolment is
-    /// incomplete without it.
+    /// Returns `true` unless the certificate is known to be missing. It is written last, so
+    /// enrolment is incomplete without it.
     pub(crate) fn is_enrolled(self) -> bool {
         let found = self.host.metadata(&self.dir.join(CERTIFICATE_FILE));
         !found.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)

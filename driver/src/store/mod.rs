@@ -68,13 +68,15 @@ pub struct Store {
     wills: WillFile,
     /// Highest epoch ceiling on disk. Never decreases.
     ceiling: u64,
-    /// Whether this generation has written the epoch ceiling. If not, `ceiling` may come from the previous version
-    /// of the file.
+    /// Whether this generation has written the epoch ceiling. If not, `ceiling` may come from the
+    /// previous version of the file.
     is_ceiling_written: bool,
     loaded: SavedState,
-    /// The identity that was obtained for this generation. It may be missing from a read-only directory.
+    /// The identity that was obtained for this generation. It may be missing from a read-only
+    /// directory.
     identity: Option<Identity>,
-    /// The CA's address and the identity from an enrolment or a renewal at startup, if saving them has failed.
+    /// The CA's address and the identity from an enrolment or a renewal at startup, if saving them
+    /// has failed.
     unsaved: Option<(String, Identity)>,
     _lock: Box<dyn Lock>,
 }
@@ -101,7 +103,8 @@ pub struct SavedState {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Warning {
-    /// The file is corrupt, or the member exited while replacing it. The previous version is used instead.
+    /// The file is corrupt, or the member exited while replacing it. The previous version is used
+    /// instead.
     #[error("{}: {reason}; falling back to the previous version", path.display())]
     PreviousUsed {
         /// Path of the file.
@@ -270,13 +273,15 @@ impl Store {
     ///
     /// # Errors
     /// Returns [`StoreError::Locked`] if another process, or another `Store` in this process, is
-    /// using the directory, [`StoreError::Newer`] or [`StoreError::Older`] if its format is unsupported,
-    /// [`StoreError::Untrusted`] if another user controls it, or [`StoreError::Io`] on I/O failure.
+    /// using the directory, [`StoreError::Newer`] or [`StoreError::Older`] if its format is
+    /// unsupported, [`StoreError::Untrusted`] if another user controls it, or [`StoreError::Io`] on
+    /// I/O failure.
     pub fn open(dir: &Path) -> Result<Self, StoreError> {
         Self::open_on(host::system(), dir)
     }
 
-    /// Like [`Store::open`], but uses `host` instead of the operating system. Enrolment then uses that host too.
+    /// Like [`Store::open`], but uses `host` instead of the operating system. Enrolment then uses
+    /// that host too.
     ///
     /// # Errors
     /// Same as [`Store::open`].
@@ -340,8 +345,8 @@ impl Store {
         std::mem::take(&mut self.loaded)
     }
 
-    /// Returns the configuration for a [`Node`](ifrit_node::Node) with everything that this directory
-    /// holds, and reserves the node's first epochs. Set the addresses afterwards.
+    /// Returns the configuration for a [`Node`](ifrit_node::Node) with everything that this
+    /// directory holds, and reserves the node's first epochs. Set the addresses afterwards.
     ///
     /// # Errors
     /// Fails if the directory has no valid identity, or if no epochs can be reserved.
@@ -389,11 +394,13 @@ impl Store {
         })
     }
 
-    /// Reserves the first epochs for a member that starts at `now`, so that epochs never repeat (R19).
+    /// Reserves the first epochs for a member that starts at `now`, so that epochs never repeat
+    /// (R19).
     ///
-    /// If you save state concurrently with your event loop, call this method before the member sends anything.
-    /// Otherwise, the member could use an epoch that is not on disk yet. If it is then killed and restarts within a
-    /// second, its clock may not have passed that epoch. The member would reuse the epoch for a different note.
+    /// If you save state concurrently with your event loop, call this method before the member
+    /// sends anything. Otherwise, the member could use an epoch that is not on disk yet. If it is
+    /// then killed and restarts within a second, its clock may not have passed that epoch. The
+    /// member would reuse the epoch for a different note.
     ///
     /// # Errors
     /// Returns [`StoreError::Io`] if the disk is not writable and the clock has not passed every
@@ -453,7 +460,8 @@ impl Store {
     /// Saves the address of the CA (`host:port`).
     ///
     /// # Errors
-    /// Returns [`StoreError::Io`] if the write fails. The address still applies until the member restarts.
+    /// Returns [`StoreError::Io`] if the write fails. The address still applies until the member
+    /// restarts.
     pub fn save_ca(&mut self, ca: &str) -> Result<(), StoreError> {
         self.loaded.ca = Some(ca.to_owned());
         self.ca.write(ca.as_bytes())
@@ -462,7 +470,8 @@ impl Store {
     /// Saves the first [`CONTACTS_MAX`] addresses from the CA.
     ///
     /// # Errors
-    /// Returns [`StoreError::Io`] if the write fails. The contacts still apply until the member restarts.
+    /// Returns [`StoreError::Io`] if the write fails. The contacts still apply until the member
+    /// restarts.
     pub fn save_contacts(&mut self, mut contacts: Contacts) -> Result<(), StoreError> {
         contacts.addrs.truncate(CONTACTS_MAX);
         let lines: Vec<String> = contacts.addrs.iter().map(Contact::to_string).collect();
@@ -529,8 +538,8 @@ fn parse_contacts(payload: &[u8]) -> Vec<Contact> {
 ///
 /// # Errors
 /// Returns [`StoreError::Locked`] if the directory is in use, [`StoreError::Untrusted`] if another
-/// user controls it, [`StoreError::Newer`] or [`StoreError::Older`] if its format is unsupported, or
-/// [`StoreError::Io`] on I/O failure.
+/// user controls it, [`StoreError::Newer`] or [`StoreError::Older`] if its format is unsupported,
+/// or [`StoreError::Io`] on I/O failure.
 pub fn check_unused(dir: &Path) -> Result<(), StoreError> {
     let host = host::system();
     if host.exists(dir) { lock(&*host, dir).map(drop) } else { Ok(()) }
@@ -581,8 +590,8 @@ impl KnownAddresses {
 
 /// Checks the directory's owner and format, and locks it.
 fn lock(host: &dyn Host, dir: &Path) -> Result<Box<dyn Lock>, StoreError> {
-    // The state files are checked too: `records` decides which members are revoked, and `ca` decides where
-    // certificates come from.
+    // The state files are checked too: `records` decides which members are revoked, and `ca`
+    // decides where certificates come from.
     let trusted = [KEY_FILE, CERTIFICATE_FILE, ROOT_FILE, "lock", "ca", "epoch", "records"];
     host.check_trusted(dir, &trusted)?;
     // This precedes the lock, so that a refused directory stays unchanged.

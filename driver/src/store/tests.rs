@@ -203,7 +203,8 @@ fn failed_save_keeps_old_state() {
 
 const NOW: Wall = Wall::from_unix_millis(1_800_000_000_000);
 
-/// Simulates a member that starts at `now`, and is killed before it saves anything else. Returns its first epoch.
+/// Simulates a member that starts at `now`, and is killed before it saves anything else. Returns
+/// its first epoch.
 fn start_and_kill(dir: &Path, now: Wall) -> u64 {
     let mut store = open(dir);
     store.reserve(now).expect("failed to reserve epochs");

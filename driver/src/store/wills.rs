@@ -1,5 +1,5 @@
-//! Saves wills, and publishes a will after the process has exited (R21). A will is a note, signed in advance, that
-//! reports the termination of the member's process.
+//! Saves wills, and publishes a will after the process has exited (R21). A will is a note, signed
+//! in advance, that reports the termination of the member's process.
 
 use super::{StoreError, check_unused};
 use crate::host::{self, Host};

@@ -92,8 +92,8 @@ impl From<StreamError> for io::Error {
 ///
 /// Any `'static` type that implements `Display` converts into a `Failure` with `?`, including
 /// `Box<dyn Error>` and `anyhow::Error`. The failure's code is then [`Code::Error`], and the text
-/// is the error's message. Do not propagate errors whose message other members must not see.
-/// If you forward a request, `?` on its [`CallError`] keeps the code and the text of the remote failure.
+/// is the error's message. Do not propagate errors whose message other members must not see. If you
+/// forward a request, `?` on its [`CallError`] keeps the code and the text of the remote failure.
 ///
 /// Because of this conversion, `Failure` itself implements neither `Display` nor `Error`. Its
 /// `Debug` output contains the message, and `?` converts it into a `Box<dyn Error>`.
@@ -191,11 +191,12 @@ pub enum CallError {
     /// The call timed out while it was waiting for a link, or for capacity.
     #[error("the call timed out before it was sent")]
     NotSent,
-    /// The peer refused the call, because the peer is stopping or the local member is not live in its
-    /// view. A peer without a handler for messages also refuses them.
+    /// The peer refused the call, because the peer is stopping or the local member is not live in
+    /// its view. A peer without a handler for messages also refuses them.
     #[error("the member refused the call; the handler did not run")]
     Refused,
-    /// The peer's request handler returned an error. With [`Code::NoHandler`], no handler was started.
+    /// The peer's request handler returned an error. With [`Code::NoHandler`], no handler was
+    /// started.
     #[error("{}: {:?}", if self.may_have_run() { "the member's handler failed" } else { "the handler did not run" }, .0)]
     Remote(Failure),
     /// The body exceeds the size limit.
@@ -210,13 +211,13 @@ pub enum CallError {
     /// The member is not in the view.
     #[error("unknown member; nothing was sent")]
     UnknownMember,
-    /// The request was shed by this member or by its recipient, because the link or a concurrency limit is overloaded.
-    /// A `Node` also reports this error if the recipient has used up its share of
-    /// [`NodeLimits::outgoing_bytes`](crate::NodeLimits::outgoing_bytes).
+    /// The request was shed by this member or by its recipient, because the link or a concurrency
+    /// limit is overloaded. A `Node` also reports this error if the recipient has used up its share
+    /// of [`NodeLimits::outgoing_bytes`](crate::NodeLimits::outgoing_bytes).
     #[error("the member or the link to it is overloaded; the handler did not run")]
     Busy,
-    /// The call was cancelled by [`Requests::cancel`](crate::Requests::cancel), or because the local
-    /// member stopped.
+    /// The call was cancelled by [`Requests::cancel`](crate::Requests::cancel), or because the
+    /// local member stopped.
     #[error("the call was cancelled; the handler may have run")]
     Cancelled,
     /// The local member has stopped, or is about to.

@@ -111,7 +111,8 @@ impl Dials {
         self.waiting.remove(to).unwrap_or_default().into_items().collect()
     }
 
-    /// Returns `true` if an operation waits because its class has used up its share of the streams to `to`.
+    /// Returns `true` if an operation waits because its class has used up its share of the streams
+    /// to `to`.
     pub(super) fn is_blocked(&self, to: &MemberId, class: &Class) -> bool {
         self.waiting.get(to).is_some_and(|waiting| waiting.first_of(class).is_some())
             && self.open.get(to).is_some_and(|slots| !slots.admits(class))
@@ -197,7 +198,8 @@ impl Dials {
 /// The reason that a link is in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LinkUse {
-    /// An outgoing request, or an incoming stream that waits to be accepted. Neither needs a receive window.
+    /// An outgoing request, or an incoming stream that waits to be accepted. Neither needs a
+    /// receive window.
     Request,
     /// A locally opened message stream.
     LocalStream,

@@ -54,8 +54,8 @@ pub enum NodeEvent {
         result: Result<(), SendError>,
     },
     /// The event loop has not reported the result of a [`NodeOutput`](crate::NodeOutput) within
-    /// 45 s, or its monotonic clock stands still. The text names the mistake and its consequence, and is
-    /// also logged as a warning. Emitted once per kind of mistake.
+    /// 45 s, or its monotonic clock stands still. The text names the mistake and its consequence,
+    /// and is also logged as a warning. Emitted once per kind of mistake.
     Unreported(&'static str),
     /// Application gossip from a neighbour. Optionally reply with
     /// [`Requests::respond`](crate::Requests::respond).
@@ -78,11 +78,12 @@ pub enum NodeEvent {
     Stream(StreamEvent),
     /// A broadcast from another member. Never [`Broadcast::Lagged`].
     Broadcast(Broadcast),
-    /// During [`Node::leave`](crate::Node::leave) or [`Node::stop`](crate::Node::stop), the member has begun
-    /// to refuse new requests, streams and messages.
+    /// During [`Node::leave`](crate::Node::leave) or [`Node::stop`](crate::Node::stop), the member
+    /// has begun to refuse new requests, streams and messages.
     Stopping,
     /// The shutdown has its [outcome](crate::Node::shutdown_outcome). Poll until
-    /// [`NodeOutput::Wait`](crate::NodeOutput::Wait), to close the links and save the state. Then drop the node.
+    /// [`NodeOutput::Wait`](crate::NodeOutput::Wait), to close the links and save the state. Then
+    /// drop the node.
     Stopped,
 }
 

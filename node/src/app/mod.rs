@@ -235,8 +235,8 @@ impl App {
         streams.take_used(|peer| transport.links_to(peer).any(|link| is_used(peer, link)))
     }
 
-    /// Drops outdated state. Returns a topic on which most outgoing requests time out, and one on which most incoming
-    /// requests do.
+    /// Drops outdated state. Returns a topic on which most outgoing requests time out, and one on
+    /// which most incoming requests do.
     pub(crate) fn review_requests(&mut self, now: Mono) -> (Option<Topic>, Option<Topic>) {
         self.dispatcher.forget_peers(now);
         (self.parts.outgoing.review(now), self.parts.incoming.review(now))
@@ -283,13 +283,15 @@ impl App {
         self.parts.disseminator.redeliver_after_restart(broadcast);
     }
 
-    /// Leaves the broadcasts that the event loop has not polled yet to the member's next generation.
+    /// Leaves the broadcasts that the event loop has not polled yet to the member's next
+    /// generation.
     pub(crate) fn withhold_broadcasts(&mut self) {
         self.events.retain(|event| {
             let NodeEvent::Broadcast(broadcast) = event else { return true };
             self.parts.disseminator.redeliver_after_restart(broadcast);
 
-            // An equivocation is reported now, because the next generation may never see both of its messages.
+            // An equivocation is reported now, because the next generation may never see both of
+            // its messages.
             matches!(broadcast, crate::Broadcast::Equivocation { .. })
         });
     }
@@ -413,7 +415,8 @@ impl<'a> Session<'a> {
         self.on_link_event(&LinkEvent::Down { member });
     }
 
-    /// Fails the requests and streams that have not started. A member that has left may still respond to the others.
+    /// Fails the requests and streams that have not started. A member that has left may still
+    /// respond to the others.
     pub(crate) fn on_member_left(&mut self, member: MemberId) {
         self.parts.fail_waiters(member, LinkError::NotLive, &mut self.io);
         self.advance_queues();
@@ -495,7 +498,8 @@ impl<'a> Session<'a> {
         requests::advance_queues(&mut self.parts.outgoing, &mut self.parts.incoming, &mut self.io);
     }
 
-    /// Lets more requests and responses use a member's link, which has run out of data, or has been lost or replaced.
+    /// Lets more requests and responses use a member's link, which has run out of data, or has been
+    /// lost or replaced.
     fn on_link_idle(&mut self, member: MemberId) {
         self.parts.outgoing.on_link_idle(member, &mut self.io);
         self.parts.incoming.on_link_idle(member, &mut self.io);

@@ -23,7 +23,8 @@ pub(super) const REPLY_BODY: u8 = 0;
 pub(super) const REPLY_FAILURE: u8 = 1;
 /// Response status byte: the body would exceed [`REQUEST_MAX`](crate::limits::REQUEST_MAX).
 pub(super) const REPLY_TOO_LARGE: u8 = 2;
-/// The recipient's first byte on a message stream, or on a request that waits: the opener may continue.
+/// The recipient's first byte on a message stream, or on a request that waits: the opener may
+/// continue.
 pub(super) const REPLY_CONTINUE: u8 = 3;
 
 /// Flag in a stream type. The type is followed by a length (u8) and a topic.

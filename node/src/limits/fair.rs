@@ -1,13 +1,14 @@
-//! Shares a resource fairly: [`Budget`] decides who may take more, and [`RoundRobin`] and [`PeerQueue`]
-//! decide who is next among those that wait.
+//! Shares a resource fairly: [`Budget`] decides who may take more, and [`RoundRobin`] and
+//! [`PeerQueue`] decide who is next among those that wait.
 //!
-//! A party may take more of a budget only while it holds less than remains free. This is the dynamic
-//! threshold of Choudhury and Hahne (1998). It needs no knowledge of how many parties there are, and a party
-//! that never releases anything leaves capacity for all others.
+//! A party may take more of a budget only while it holds less than remains free. This is the
+//! dynamic threshold of Choudhury and Hahne (1998). It needs no knowledge of how many parties there
+//! are, and a party that never releases anything leaves capacity for all others.
 //!
-//! [`Budget`] applies the rule to *flows* within *groups*, by adding what a flow holds to what its whole
-//! group holds. For example, let the groups be topics, and the flows be the peers that send requests on them.
-//! One after another, three peers take single units from a budget of 96 until they are refused:
+//! [`Budget`] applies the rule to *flows* within *groups*, by adding what a flow holds to what its
+//! whole group holds. For example, let the groups be topics, and the flows be the peers that send
+//! requests on them. One after another, three peers take single units from a budget of 96 until
+//! they are refused:
 //!
 //! ```text
 //! topic    peer    takes   group + flow   free
@@ -23,12 +24,12 @@ use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
 /// The last eighth of a budget is reserved for parties that hold nothing.
 const RESERVE_DIVISOR: usize = 8;
-/// Number of flows that [`RoundRobin::next_admitted`] tries at the front, and again further back. Peers choose the
-/// number of flows, so a full scan would let them choose the cost of each request.
+/// Number of flows that [`RoundRobin::next_admitted`] tries at the front, and again further back.
+/// Peers choose the number of flows, so a full scan would let them choose the cost of each request.
 const SCAN_MAX: usize = 32;
 
-/// Returns `true` if a party that holds `held` may take more of a budget of which `used` is taken. On its
-/// own, a party gets half.
+/// Returns `true` if a party that holds `held` may take more of a budget of which `used` is taken.
+/// On its own, a party gets half.
 pub(crate) fn has_share(held: usize, used: usize, capacity: usize) -> bool {
     let free = capacity.saturating_sub(used);
     let threshold = if held == 0 { 0 } else { held.max(capacity / RESERVE_DIVISOR) };
@@ -83,8 +84,8 @@ impl<K: Ord + Clone> Usage<K> {
 /// A budget that groups share, and within each group its flows.
 ///
 /// The group is what tends to be slow as a whole: the topic for incoming requests, and otherwise
-/// the peer. A group gets at most half of the budget, and a single flow a third. Beyond that, each flow can have one
-/// item while the reserve lasts. The last item may exceed the budget.
+/// the peer. A group gets at most half of the budget, and a single flow a third. Beyond that, each
+/// flow can have one item while the reserve lasts. The last item may exceed the budget.
 #[derive(Debug)]
 pub struct Budget<G, F> {
     capacity: usize,
@@ -126,11 +127,12 @@ impl<G: Ord + Clone, F: Ord + Clone> Budget<G, F> {
     pub fn admits(&self, group: &G, flow: &F) -> bool {
         let free = self.capacity.saturating_sub(self.used);
         match (self.held_by_group(group), self.held(group, flow)) {
-            // A flow gets its first item even if its group has used up its share, or the group's other flows
-            // could lock it out. It must leave half of the reserve for groups that hold nothing.
+            // A flow gets its first item even if its group has used up its share, or the group's
+            // other flows could lock it out. It must leave half of the reserve for groups that hold
+            // nothing.
             (1.., 0) => free > self.capacity / RESERVE_DIVISOR / 2,
-            // `by_group` includes `by_flow`. Counting it twice stops a lone flow at a third of the budget,
-            // which leaves part of the group's half for its other flows.
+            // `by_group` includes `by_flow`. Counting it twice stops a lone flow at a third of the
+            // budget, which leaves part of the group's half for its other flows.
             (by_group, by_flow) => has_share(by_group + by_flow, self.used, self.capacity),
         }
     }
@@ -244,9 +246,9 @@ impl<F: Ord + Clone, T: Ord + Copy> RoundRobin<F, T> {
         Some((flow, item))
     }
 
-    /// Tries the flows that have waited longest, and then a batch further back that moves on with each
-    /// search. With 100 blocked flows, every search tries flows 1 to 32. The first also tries 33 to 64, the
-    /// second 65 to 96, and the third 97 to 100.
+    /// Tries the flows that have waited longest, and then a batch further back that moves on with
+    /// each search. With 100 blocked flows, every search tries flows 1 to 32. The first also tries
+    /// 33 to 64, the second 65 to 96, and the third 97 to 100.
     fn find(&mut self, admits: &mut impl FnMut(&F) -> bool) -> Option<F> {
         for (turn, flow) in self.turns.iter().take(SCAN_MAX) {
             if admits(flow) {
@@ -284,8 +286,9 @@ impl<G: Ord + Clone, T> RoundRobin<(G, MemberId), T> {
     }
 }
 
-/// A queue in which peers take turns, and so do the flows of each. With a single level, a flow would lose its turn
-/// whenever its peer is at a limit, and a peer could buy turns by inventing topics.
+/// A queue in which peers take turns, and so do the flows of each. With a single level, a flow
+/// would lose its turn whenever its peer is at a limit, and a peer could buy turns by inventing
+/// topics.
 #[derive(Debug)]
 pub(crate) struct PeerQueue<F, T> {
     turns: RoundRobin<MemberId, ()>,
@@ -342,8 +345,8 @@ impl<F: Ord + Clone, T: Ord + Copy> PeerQueue<F, T> {
         admits_peer: impl Fn(&MemberId) -> bool,
         admits_flow: impl Fn(&MemberId, &F) -> bool,
     ) -> Option<T> {
-        // Whether a peer can be served is known only after searching its flows. The predicate therefore also
-        // takes the item, and leaves it in `next`.
+        // Whether a peer can be served is known only after searching its flows. The predicate
+        // therefore also takes the item, and leaves it in `next`.
         let mut next = None;
         let mut take_from = |peer: &MemberId| {
             let flows = self.peers.get_mut(peer).filter(|_| admits_peer(peer));

@@ -14,12 +14,13 @@ pub const REQUEST_MAX: usize = 1024 * 1024;
 /// never wait behind large bodies. This size fills seven packets, which a new link can send in its
 /// first round trip.
 pub const SMALL_MAX: usize = 8 * 1024;
-/// Bytes added to the size of each request, and charged for each stream, in budgets of bytes. They stand for the
-/// state at both ends and for a handler's task.
+/// Bytes added to the size of each request, and charged for each stream, in budgets of bytes. They
+/// stand for the state at both ends and for a handler's task.
 pub(crate) const CALL_OVERHEAD: usize = 1024;
 /// Default of [`NodeLimits::outgoing_bytes`]: enough for 20,000 small requests to one peer.
 const OUTGOING_BYTES: usize = 64 * 1024 * 1024;
-/// Maximum number of requests in flight to one peer, of which one topic gets half. Further requests are queued.
+/// Maximum number of requests in flight to one peer, of which one topic gets half. Further requests
+/// are queued.
 pub const REQUESTS_PER_PEER: usize = 2048;
 /// Maximum number of open incoming requests per peer. This is 25 % above the sender's limit,
 /// because cancellations may arrive late.
@@ -27,33 +28,37 @@ pub(crate) const REQUESTS_FROM_PEER: usize = REQUESTS_PER_PEER + REQUESTS_PER_PE
 /// Number of times that a request is sent to a peer that has no capacity for it. A correct peer
 /// needs two attempts, and more only if it evicts the request.
 pub(crate) const REQUEST_ATTEMPTS_MAX: u8 = 8;
-/// A queue sheds a request when one part in this many of its time is left, which is then meant to suffice for serving
-/// it. A standing queue sheds it after the same part of its time, which still absorbs small bursts.
+/// A queue sheds a request when one part in this many of its time is left, which is then meant to
+/// suffice for serving it. A standing queue sheds it after the same part of its time, which still
+/// absorbs small bursts.
 pub(crate) const QUEUE_TIME_DIVISOR: u32 = 8;
-/// A queue stands for this many times as long as an entry has waited in vain. Under lasting overload, the queue is then
-/// short for most of the time. After an overload, a long queue is allowed again within seven timeouts.
+/// A queue stands for this many times as long as an entry has waited in vain. Under lasting
+/// overload, the queue is then short for most of the time. After an overload, a long queue is
+/// allowed again within seven timeouts.
 pub(crate) const QUEUE_STANDING_FACTOR: u32 = 8;
 /// Bytes of headers that a request or a response adds to its body on a link.
 pub(crate) const BODY_OVERHEAD: usize = 16;
-/// Percentage of a topic's requests that must time out for a problem to be reported. It exceeds the half that hedged
-/// requests cancel.
+/// Percentage of a topic's requests that must time out for a problem to be reported. It exceeds the
+/// half that hedged requests cancel.
 pub(crate) const TIMEOUTS_PERCENT: u64 = 60;
 /// Minimum duration of a sample for that percentage.
 pub(crate) const TIMEOUTS_SAMPLE_TIME: Duration = Duration::from_secs(5);
 /// Minimum number of requests in such a sample.
 pub(crate) const TIMEOUTS_SAMPLE_CALLS: u64 = 5;
-/// Time without an outcome after which a topic's samples are dropped. It exceeds the drivers' default timeout.
+/// Time without an outcome after which a topic's samples are dropped. It exceeds the drivers'
+/// default timeout.
 pub(crate) const TIMEOUTS_IDLE: Duration = Duration::from_secs(15);
 /// Maximum number of topics that are sampled. Peers choose the topics.
 pub(crate) const TIMEOUTS_TOPICS_MAX: usize = 1024;
-/// Maximum number of outgoing message streams per peer, of which one topic gets half. Further streams are
-/// queued. If left unread, each buffers 80 KiB (1.25 × `STREAM_INITIAL_WINDOW`).
+/// Maximum number of outgoing message streams per peer, of which one topic gets half. Further
+/// streams are queued. If left unread, each buffers 80 KiB (1.25 × `STREAM_INITIAL_WINDOW`).
 pub const STREAMS_PER_PEER: usize = 2048;
-/// Maximum number of incoming message streams per peer that are accepted, and of those that wait (see
-/// `REQUESTS_FROM_PEER`).
+/// Maximum number of incoming message streams per peer that are accepted, and of those that wait
+/// (see `REQUESTS_FROM_PEER`).
 pub(crate) const STREAMS_FROM_PEER: usize = STREAMS_PER_PEER + STREAMS_PER_PEER / 4;
-/// Maximum number of incoming message streams, which peers and their topics share. Further ones wait. If left
-/// unread, this many streams buffer 320 MiB, plus 80 MiB for `STREAM_EXTRA_WINDOW_TOTAL`.
+/// Maximum number of incoming message streams, which peers and their topics share. Further ones
+/// wait. If left unread, this many streams buffer 320 MiB, plus 80 MiB for
+/// `STREAM_EXTRA_WINDOW_TOTAL`.
 pub const STREAMS_TOTAL: usize = 4096;
 /// Maximum size of a stream message.
 pub const STREAM_MESSAGE_MAX: usize = 1024 * 1024;
@@ -64,23 +69,24 @@ pub(crate) const STREAM_BYTES_PER_PEER: usize = 16 * STREAM_MESSAGE_MAX;
 /// Maximum bytes of incomplete messages across all peers. Beyond this, the largest message of the
 /// peer with the most buffered data is dropped.
 pub(crate) const STREAM_BYTES_TOTAL: usize = 128 * STREAM_MESSAGE_MAX;
-/// Maximum unread bytes of finished streams whose link has ended. One peer gets half: the initial windows of
-/// all streams of a topic.
+/// Maximum unread bytes of finished streams whose link has ended. One peer gets half: the initial
+/// windows of all streams of a topic.
 pub(crate) const STREAM_REMAINDERS_TOTAL: usize = 128 * 1024 * 1024;
-/// Maximum bytes of incoming requests of each size class that are being received or handled, which topics and
-/// their peers share. Further requests wait at their senders.
+/// Maximum bytes of incoming requests of each size class that are being received or handled, which
+/// topics and their peers share. Further requests wait at their senders.
 pub(crate) const REQUEST_BYTES_TOTAL: usize = 64 * 1024 * 1024;
-/// Maximum bytes reserved for the large requests that one peer is still sending. A peer can hold these for as long
-/// as it likes.
+/// Maximum bytes reserved for the large requests that one peer is still sending. A peer can hold
+/// these for as long as it likes.
 pub(crate) const RECEIVING_LARGE_PER_PEER: usize = 4 * REQUEST_MAX;
 /// The same for small requests, which are incomplete only after packet loss: two send windows.
 pub(crate) const RECEIVING_SMALL_PER_PEER: usize = 2 * SEND_WINDOW as usize;
-/// Maximum bytes of large responses being sent to one peer. Further ones are queued, and topics take turns.
+/// Maximum bytes of large responses being sent to one peer. Further ones are queued, and topics
+/// take turns.
 pub(crate) const RESPONSE_BYTES_PER_PEER: usize = 4 * 1024 * 1024;
 /// Default of [`NodeLimits::response_bytes`]: a burst of 320 responses of the maximum size.
 pub(crate) const RESPONSE_QUEUE_BYTES: usize = 320 * REQUEST_MAX;
-/// Maximum bytes of incomplete responses received from one peer: the peer's own limit, and twice as much for small
-/// responses and for those that have lost a packet, which can fill two send windows.
+/// Maximum bytes of incomplete responses received from one peer: the peer's own limit, and twice as
+/// much for small responses and for those that have lost a packet, which can fill two send windows.
 pub(crate) const RESPONSE_BYTES_FROM_PEER: usize = 3 * RESPONSE_BYTES_PER_PEER;
 /// Maximum bytes of incomplete responses across all peers. Beyond this, the largest response of the
 /// peer with the most buffered data is dropped.
@@ -107,7 +113,8 @@ pub(crate) const BROADCAST_RATE: u64 = 1024 * 1024;
 /// Burst size, in bytes, that a member accepts from one author. It is half of the per-author
 /// storage limit, so that broadcasts within the quota are always fetched before they are evicted.
 pub const BROADCAST_BURST: u64 = BROADCAST_STORED_PER_AUTHOR as u64 / 2;
-/// Maximum bytes of broadcasts stored per author for forwarding. `MessageStore::drop_oldest_of` chooses what to evict.
+/// Maximum bytes of broadcasts stored per author for forwarding. `MessageStore::drop_oldest_of`
+/// chooses what to evict.
 pub(crate) const BROADCAST_STORED_PER_AUTHOR: usize = 4 * 1024 * 1024;
 /// Maximum total bytes of stored broadcasts. Beyond this, broadcasts of the author with
 /// the most stored data are evicted.
@@ -144,7 +151,8 @@ pub(crate) const BROADCAST_UPLOAD_BURST: u64 = 2 * BROADCAST_STORED_BYTES as u64
 /// Initial period for which a neighbour is ignored after sending an invalid signature. Doubles up
 /// to [`BROADCAST_PENALTY_MAX`].
 pub(crate) const BROADCAST_PENALTY: Duration = Duration::from_secs(1);
-/// Upper bound for [`BROADCAST_PENALTY`], and the penalty for a malformed frame. Both end when their time is up.
+/// Upper bound for [`BROADCAST_PENALTY`], and the penalty for a malformed frame. Both end when
+/// their time is up.
 pub(crate) const BROADCAST_PENALTY_MAX: Duration = Duration::from_secs(60);
 
 /// Maximum number of connections that are not active links, such as retired and closed ones: 40 MB
@@ -159,8 +167,8 @@ pub(crate) const HALF_OPEN_RETRY: usize = 16;
 pub(crate) const UNVALIDATED_BURST: u32 = 16;
 /// Refill interval for [`UNVALIDATED_BURST`].
 pub(crate) const UNVALIDATED_REFILL: Duration = Duration::from_millis(200);
-/// Maximum number of pending incoming handshakes. Further handshakes are refused, except for one from
-/// each member address.
+/// Maximum number of pending incoming handshakes. Further handshakes are refused, except for one
+/// from each member address.
 pub(crate) const HALF_OPEN_MAX: usize = 64;
 /// Minimum age at which a pending handshake can be evicted by a new one from the same host. A
 /// legitimate handshake needs two round trips and some processing time.
@@ -211,14 +219,14 @@ pub(crate) const RETRY_TOKEN_LIFETIME: Duration = Duration::from_secs(15);
 /// Timeout for an incoming or outgoing handshake, and for the peer's first byte after it.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Maximum number of handshakes that start within [`DIAL_SLOT_TIMEOUT`] and have not completed. More would
-/// overflow the receive buffers when a whole cluster starts.
+/// Maximum number of handshakes that start within [`DIAL_SLOT_TIMEOUT`] and have not completed.
+/// More would overflow the receive buffers when a whole cluster starts.
 pub(crate) const DIALS_MAX: usize = 4;
 /// Time after which a pending dial no longer counts towards [`DIALS_MAX`], so that dead addresses
 /// and peers that stall their handshake do not delay other dials. It grows with the slowdown (R25).
 pub(crate) const DIAL_SLOT_TIMEOUT: Duration = Duration::from_millis(50);
-/// Maximum number of pending dials, including those that no longer count towards [`DIALS_MAX`]: all addresses
-/// of 64 members, or 7 MB.
+/// Maximum number of pending dials, including those that no longer count towards [`DIALS_MAX`]: all
+/// addresses of 64 members, or 7 MB.
 pub(crate) const DIALS_PENDING_MAX: usize = 64 * ifrit_core::ADDRS_MAX;
 /// Number of probes sent when dialling a seed whose last dial failed. At 10 % packet loss, one
 /// in 150 such dials fails to reach a running member.
@@ -246,16 +254,16 @@ pub(crate) const RESET_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Minimum congestion window. At 40 % packet loss, this floor halves gossip latency.
 pub(crate) const WINDOW_FLOOR: u64 = 16 * 1024;
-/// A round trip shows a queue if it exceeds the shortest one by more than a quarter. A smaller margin would take jitter
-/// for a queue, and a larger one would overlook more queues.
+/// A round trip shows a queue if it exceeds the shortest one by more than a quarter. A smaller
+/// margin would take jitter for a queue, and a larger one would overlook more queues.
 pub(crate) const QUEUE_DELAY_DIVISOR: u32 = 4;
-/// Loss that is not taken for congestion on a path without a queue, as a percentage of the acknowledged bytes. Flows
-/// that share a very short queue cause slightly more loss than this.
+/// Loss that is not taken for congestion on a path without a queue, as a percentage of the
+/// acknowledged bytes. Flows that share a very short queue cause slightly more loss than this.
 pub(crate) const LOSS_BUDGET_PERCENT: u64 = 4;
 /// Bytes by which loss may exceed that budget, because a radio link loses packets in bursts.
 pub(crate) const LOSS_BURST: u64 = 64 * MTU as u64;
-/// Bytes by which packets with an overdue acknowledgement may exceed the congestion window. Two packets allow for
-/// one that is still in flight, and keep the link responsive to congestion.
+/// Bytes by which packets with an overdue acknowledgement may exceed the congestion window. Two
+/// packets allow for one that is still in flight, and keep the link responsive to congestion.
 pub(crate) const ACK_RESERVE: u64 = 2 * MTU as u64;
 /// Size of a full QUIC packet: the largest that every path must carry (RFC 9000).
 pub(crate) const MTU: u16 = 1200;
@@ -265,22 +273,26 @@ pub(crate) const ACK_THRESHOLD: u8 = 2;
 pub const STREAM_WINDOW: u32 = quic_window(STREAM_WINDOW_MAX) as u32;
 /// Initial window of a message stream. An unread stream buffers no more than this.
 pub(crate) const STREAM_INITIAL_WINDOW: u64 = 64 * 1024;
-/// Size to which the window of a message stream grows on any path, as the application reads. It covers the delays
-/// between the threads on a fast path. On a slow path, more would only wait in the bottleneck's queue, ahead of probes.
+/// Size to which the window of a message stream grows on any path, as the application reads. It
+/// covers the delays between the threads on a fast path. On a slow path, more would only wait in
+/// the bottleneck's queue, ahead of probes.
 pub(crate) const STREAM_BASE_WINDOW: u64 = STREAM_INITIAL_WINDOW + 512 * 1024;
-/// Maximum window of a message stream. It fills 100 Mbit/s at a round-trip time of 100 ms and 1 % loss.
+/// Maximum window of a message stream. It fills 100 Mbit/s at a round-trip time of 100 ms and 1 %
+/// loss.
 pub const STREAM_WINDOW_MAX: u64 = 4 * 1024 * 1024;
-/// Number of round trips of data that a larger window holds in addition to the data in flight: one for each of two
-/// retransmissions, and two so that the rate can grow quickly.
+/// Number of round trips of data that a larger window holds in addition to the data in flight: one
+/// for each of two retransmissions, and two so that the rate can grow quickly.
 pub(crate) const STREAM_SLACK_ROUND_TRIPS: u32 = 4;
-/// Upper bound of that slack. Without loss, the slack waits in the bottleneck's queue, where it delays probes.
+/// Upper bound of that slack. Without loss, the slack waits in the bottleneck's queue, where it
+/// delays probes.
 pub(crate) const STREAM_SLACK_MAX: Duration = Duration::from_millis(750);
 /// Maximum bytes granted beyond [`STREAM_INITIAL_WINDOW`] across all message streams of one peer.
 pub(crate) const STREAM_EXTRA_WINDOW_PER_PEER: u64 = 4 * STREAM_WINDOW_MAX;
 /// Maximum bytes granted beyond [`STREAM_INITIAL_WINDOW`] across all peers. Once this is exhausted,
 /// windows stop growing.
 pub(crate) const STREAM_EXTRA_WINDOW_TOTAL: u64 = 16 * STREAM_WINDOW_MAX;
-/// Receive window that a link gains for a lane that the core is not reading, so that the lane cannot block the others.
+/// Receive window that a link gains for a lane that the core is not reading, so that the lane
+/// cannot block the others.
 pub(crate) const LANE_EXTRA_WINDOW: u64 = quic_window(STREAM_WINDOW as u64);
 /// Maximum number of lanes that have such a window: as many as fit into 80 MiB.
 pub(crate) const LANE_EXTRA_WINDOWS_MAX: usize = (80 * 1024 * 1024 / LANE_EXTRA_WINDOW) as usize;
@@ -288,22 +300,24 @@ pub(crate) const LANE_EXTRA_WINDOWS_MAX: usize = (80 * 1024 * 1024 / LANE_EXTRA_
 /// message streams. It exceeds [`SEND_WINDOW`] plus three times `LANE_RESERVE`, so that
 /// lower-priority lanes cannot fill it.
 pub const LINK_WINDOW: u32 = 512 * 1024;
-/// Maximum bytes by which a link's receive window grows for requests and responses. The window then exceeds
-/// [`SEND_WINDOW_MAX`] as [`LINK_WINDOW`] exceeds [`SEND_WINDOW`].
+/// Maximum bytes by which a link's receive window grows for requests and responses. The window then
+/// exceeds [`SEND_WINDOW_MAX`] as [`LINK_WINDOW`] exceeds [`SEND_WINDOW`].
 pub(crate) const BODY_WINDOW_MAX: u64 = 5 * 1024 * 1024;
 /// Maximum of that growth across all links. A link keeps its part until it closes.
 pub(crate) const BODY_WINDOWS_TOTAL: u64 = 64 * BODY_WINDOW_MAX;
 /// Initial limit on the unacknowledged bytes across the streams of a link.
 pub const SEND_WINDOW: u64 = 256 * 1024;
-/// Size to which that limit follows the congestion window. It allows 40 MB/s at a round-trip time of 100 ms.
+/// Size to which that limit follows the congestion window. It allows 40 MB/s at a round-trip time
+/// of 100 ms.
 pub(crate) const SEND_WINDOW_MAX: u64 = SEND_WINDOW + STREAM_WINDOW_MAX;
-/// Bytes per second that this limit allows at the shortest round trip. More data would only wait in the peer's socket,
-/// ahead of small requests.
+/// Bytes per second that this limit allows at the shortest round trip. More data would only wait in
+/// the peer's socket, ahead of small requests.
 pub(crate) const SEND_RATE_MAX: u64 = 1_000_000_000;
-/// Bytes that one flow may write to a link whose send window is full, before it is the next flow's turn. Sixteen
-/// flows thus get a turn in each round trip.
+/// Bytes that one flow may write to a link whose send window is full, before it is the next flow's
+/// turn. Sixteen flows thus get a turn in each round trip.
 pub(crate) const SEND_QUANTUM: usize = SEND_WINDOW as usize / 16;
-/// Send window reserved for small writes, beyond that of large ones. It leaves half of the lowest lane's reserve.
+/// Send window reserved for small writes, beyond that of large ones. It leaves half of the lowest
+/// lane's reserve.
 pub(crate) const SMALL_RESERVE: u64 = LANE_RESERVE / 2;
 /// Send window reserved for each lane beyond the limit of lower-priority lanes, so that an
 /// accusation is not delayed when other lanes, requests or streams fill [`SEND_WINDOW`].
@@ -375,11 +389,11 @@ pub(crate) const FORMER_CONTACT_TTL: Duration = Duration::from_secs(24 * 3600);
 /// Number of addresses up to which a name counts as one member, as a host with IPv4 and IPv6 has.
 /// They are dialled in parallel, so a silent one does not delay the join.
 pub(crate) const SINGLE_SEED_ADDRS: usize = 2;
-/// Number of a name's addresses without a live member that a joined member dials. One link merges two
-/// clusters, and most such addresses are dead.
+/// Number of a name's addresses without a live member that a joined member dials. One link merges
+/// two clusters, and most such addresses are dead.
 pub(crate) const MISSING_ADDRS_MAX: usize = 4;
-/// Average number of gossip times between two lookups of a seed's name by any member of the cluster.
-/// It is unlikely that none looks the name up within the recovery bound.
+/// Average number of gossip times between two lookups of a seed's name by any member of the
+/// cluster. It is unlikely that none looks the name up within the recovery bound.
 pub(crate) const LOOKUP_GOSSIP_TIMES: u64 = 2;
 /// Minimum interval between log lines that peers can trigger, so that a flood cannot fill the disk.
 /// Each line reports how many were suppressed.
@@ -393,8 +407,8 @@ pub(crate) const OFFENDERS_MAX: usize = 32;
 /// under full load. Exceeding it leaves a gap in the trace.
 pub(crate) const RECORD_WAITING_MAX: usize = 4 * 1024 * 1024;
 
-/// Returns the QUIC window that always has credit for `bytes` of unread data. quinn sends a window update only once an
-/// eighth of the window has been freed.
+/// Returns the QUIC window that always has credit for `bytes` of unread data. quinn sends a window
+/// update only once an eighth of the window has been freed.
 const fn quic_window(bytes: u64) -> u64 {
     bytes.div_ceil(7) * 8
 }

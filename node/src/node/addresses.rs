@@ -1,7 +1,7 @@
 //! What the packets of live peers show about this member's addresses.
 //!
-//! The CA probes the advertised address too, but its path may differ from theirs: it may run on this
-//! host, or behind another firewall.
+//! The CA probes the advertised address too, but its path may differ from theirs: it may run on
+//! this host, or behind another firewall.
 
 use super::Node;
 use crate::{Problem, ProblemKind, types::addr::own_addrs};
@@ -12,12 +12,13 @@ use std::{
     time::Duration,
 };
 
-/// Time for which a packet counts as evidence. On a LAN, some peer audits a member about every 10 s (R15).
+/// Time for which a packet counts as evidence. On a LAN, some peer audits a member about every 10 s
+/// (R15).
 const RETENTION: Duration = Duration::from_secs(60);
 /// Maximum number of local addresses with evidence. A host can accept packets for a whole prefix.
 const ADDRESSES_MAX: usize = 16;
-/// Audit periods without a probe after which the advertised addresses are reported. By chance, fewer than one
-/// member in a thousand gets no audit for so long.
+/// Audit periods without a probe after which the advertised addresses are reported. By chance,
+/// fewer than one member in a thousand gets no audit for so long.
 const BYPASSED_AUDIT_PERIODS: u32 = 8;
 
 /// Local addresses, each with the time of its latest packet.
@@ -43,8 +44,8 @@ impl RecentAddrs {
     }
 }
 
-/// Whether peers reach the advertised addresses. Correct peers send probes only there, so one probe counts as
-/// evidence, even behind a NAT.
+/// Whether peers reach the advertised addresses. Correct peers send probes only there, so one probe
+/// counts as evidence, even behind a NAT.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Advertised {
     #[default]
@@ -68,16 +69,18 @@ impl Advertised {
 }
 
 impl Node {
-    /// Returns the local addresses at which packets of live members on other hosts have arrived within the last minute.
+    /// Returns the local addresses at which packets of live members on other hosts have arrived
+    /// within the last minute.
     #[doc(hidden)]
     pub fn addrs_in_use(&self) -> Vec<IpAddr> {
         self.used.iter(self.now.mono).collect()
     }
 
-    /// Returns whether others can reach this member at the local address `ip`, or `None` without evidence.
+    /// Returns whether others can reach this member at the local address `ip`, or `None` without
+    /// evidence.
     ///
-    /// A probe or a handshake from a live member within the last minute shows that they can. Otherwise the CA's probe at
-    /// the last check-in decides.
+    /// A probe or a handshake from a live member within the last minute shows that they can.
+    /// Otherwise the CA's probe at the last check-in decides.
     #[doc(hidden)]
     pub fn is_reachable_at(&self, ip: IpAddr) -> Option<bool> {
         let is_reached = self.reached.iter(self.now.mono).any(|reached| reached == ip);
@@ -103,7 +106,8 @@ impl Node {
         }
     }
 
-    /// Warns if peers have long exchanged packets with this member, but never at an advertised address.
+    /// Warns if peers have long exchanged packets with this member, but never at an advertised
+    /// address.
     pub(super) fn review_addrs(&mut self, now: Mono) {
         self.linked_addrs = self.transport.remote_addrs().collect();
 

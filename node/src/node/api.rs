@@ -29,7 +29,8 @@ pub enum NodeInput<'a> {
     Resolved {
         /// Index of the seed.
         seed: u16,
-        /// All addresses of the name. An error is reported in [`Problem::SeedsUnreachable`](crate::Problem).
+        /// All addresses of the name. An error is reported in
+        /// [`Problem::SeedsUnreachable`](crate::Problem).
         result: Result<Vec<SocketAddr>, String>,
     },
     /// Confirms that the write requested by a [`NodeOutput::Persist`] is durable.
@@ -65,8 +66,8 @@ pub enum Save {
     /// bundle must be saved before any certificate issued by that root.
     Root(Vec<u8>),
     /// The position up to which broadcasts have been delivered, for
-    /// [`NodeConfig::delivered`](crate::NodeConfig::delivered). Saved at the first start, and when the
-    /// node stops.
+    /// [`NodeConfig::delivered`](crate::NodeConfig::delivered). Saved at the first start, and when
+    /// the node stops.
     Delivered(Vec<u8>),
 }
 
@@ -83,7 +84,8 @@ pub enum NodeOutput<'a> {
         local: Option<IpAddr>,
         /// The two ECN bits for the IP header.
         ecn: Option<u8>,
-        /// Always `None` without [`NodeConfig::batches_packets`](crate::NodeConfig::batches_packets). If set, `bytes`
+        /// Always `None` without
+        /// [`NodeConfig::batches_packets`](crate::NodeConfig::batches_packets). If set, `bytes`
         /// holds several packets of this length, of which the last may be shorter.
         segment: Option<usize>,
         /// The payload.
@@ -114,7 +116,8 @@ pub enum NodeOutput<'a> {
     Notify(NodeEvent),
     /// Wait until `until` or the next input, whichever comes first.
     Wait {
-        /// Time at which to send [`NodeInput::Wake`], or `None` if only an input can create more work.
+        /// Time at which to send [`NodeInput::Wake`], or `None` if only an input can create more
+        /// work.
         until: Option<Mono>,
         /// Reason for waiting.
         reason: WaitFor,
@@ -136,7 +139,8 @@ pub enum WaitFor {
     Link,
     /// A request's deadline.
     Request,
-    /// The next renewal or check-in, a step of a shutdown, or the time at which an output's result is overdue.
+    /// The next renewal or check-in, a step of a shutdown, or the time at which an output's result
+    /// is overdue.
     Upkeep,
 }
 

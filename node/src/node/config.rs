@@ -41,15 +41,17 @@ pub struct NodeConfig {
     /// Whether to also receive history: the broadcasts from before the member's first start that
     /// other members still store.
     pub broadcast_history: bool,
-    /// Whether the member starts as draining, until [`Command::SetDraining`](ifrit_core::Command::SetDraining).
+    /// Whether the member starts as draining, until
+    /// [`Command::SetDraining`](ifrit_core::Command::SetDraining).
     pub is_draining: bool,
-    /// Whether the member drains itself while all of its paths lose most packets. Defaults to `true`.
+    /// Whether the member drains itself while all of its paths lose most packets. Defaults to
+    /// `true`.
     pub drains_when_lossy: bool,
     /// Interval between rounds of application gossip. Defaults to the cluster's gossip time, and is
     /// at least 10 ms.
     pub gossip_interval: Option<Duration>,
-    /// Whether one [`NodeOutput::Packet`](crate::NodeOutput::Packet) may hold several packets, for a socket with
-    /// segmentation offload (GSO). Defaults to `false`.
+    /// Whether one [`NodeOutput::Packet`](crate::NodeOutput::Packet) may hold several packets, for
+    /// a socket with segmentation offload (GSO). Defaults to `false`.
     pub batches_packets: bool,
     /// Secret random seed, which must be fresh at each start. Whoever knows the seed can predict
     /// this member's probes, and can thus hide a crash from this member.

@@ -1,4 +1,5 @@
-//! Looks up the names of seeds, and chooses which of their addresses to dial. See [`seeds`](super::seeds).
+//! Looks up the names of seeds, and chooses which of their addresses to dial. See
+//! [`seeds`](super::seeds).
 
 use super::{Node, PendingOutput, awaited::Awaitable};
 use crate::{
@@ -71,8 +72,8 @@ impl Node {
         }
     }
 
-    /// Chooses the contacts for a join, or later the addresses at which no member is live. Resolvers
-    /// put the nearest addresses first, so the choice is random.
+    /// Chooses the contacts for a join, or later the addresses at which no member is live.
+    /// Resolvers put the nearest addresses first, so the choice is random.
     fn sample(&mut self, mut addrs: Vec<SocketAddr>, own: Option<SocketAddr>) -> Vec<SocketAddr> {
         if self.view().joined() && !self.view().unconfirmed() {
             addrs.retain(|addr| !self.transport.acceptor().has_live_member_at(*addr));

@@ -74,8 +74,9 @@ type CoreParts = (Protocol, Option<Box<Recorder>>);
 /// A cluster member, implemented as a state machine that performs no I/O.
 ///
 /// Pass every input to [`Node::handle`], then call [`Node::poll`] until it returns
-/// [`NodeOutput::Wait`], and wake the node at the returned deadline. Every call takes the current time
-/// on both clocks. If the monotonic clock goes backwards, it is treated as not having advanced.
+/// [`NodeOutput::Wait`], and wake the node at the returned deadline. Every call takes the current
+/// time on both clocks. If the monotonic clock goes backwards, it is treated as not having
+/// advanced.
 #[derive(Debug)]
 pub struct Node {
     protocol: Protocol,
@@ -114,7 +115,8 @@ pub struct Node {
     core_reason: WaitReason,
     /// Whether the core may have new actions.
     needs_drain: bool,
-    /// Time of the last input, up to which the core's timers fire. `None` once they have been checked.
+    /// Time of the last input, up to which the core's timers fire. `None` once they have been
+    /// checked.
     wake_until: Option<Mono>,
     /// The same for the timers of the links.
     may_wake_links: bool,
@@ -342,7 +344,8 @@ impl Node {
     ///
     /// # Errors
     /// Only commands can be rejected, and a rejected command has no effect. After
-    /// [`Refused::Backpressure`], retry the command once the node has returned [`NodeOutput::Wait`].
+    /// [`Refused::Backpressure`], retry the command once the node has returned
+    /// [`NodeOutput::Wait`].
     pub fn handle(&mut self, now: Now, input: NodeInput<'_>) -> Result<(), Refused> {
         let now = self.begin_turn(now);
         if let NodeInput::Packet { from, local, bytes, .. } = input {
@@ -385,8 +388,8 @@ impl Node {
         self.app.signer().cluster().is_relay_request(packet) && !local.is_none_or(is_own)
     }
 
-    /// Returns the next output. Call this until it returns [`NodeOutput::Wait`], which carries the next
-    /// deadline.
+    /// Returns the next output. Call this until it returns [`NodeOutput::Wait`], which carries the
+    /// next deadline.
     ///
     /// You may pass several inputs to [`Node::handle`] before you start polling. Once you have
     /// started, do not read more input until this method returns [`NodeOutput::Wait`]. Timers fire
@@ -498,8 +501,8 @@ impl Node {
         self.session(now).requests()
     }
 
-    /// Sends a one-way message of up to [`MESSAGE_MAX`](ifrit_core::MESSAGE_MAX) bytes to
-    /// any member, with the guarantees of [`CoreInput::Send`]. Exactly one [`NodeEvent::Sent`] with the
+    /// Sends a one-way message of up to [`MESSAGE_MAX`](ifrit_core::MESSAGE_MAX) bytes to any
+    /// member, with the guarantees of [`CoreInput::Send`]. Exactly one [`NodeEvent::Sent`] with the
     /// returned token follows.
     ///
     /// # Errors
@@ -713,24 +716,26 @@ impl Node {
         if view.joined() { view.remaining_peers() } else { usize::MAX }
     }
 
-    /// Returns a peer that has recently refused a link as a duplicate, unless this member has joined. Either a copy
-    /// of this member is running, or that peer is Byzantine.
+    /// Returns a peer that has recently refused a link as a duplicate, unless this member has
+    /// joined. Either a copy of this member is running, or that peer is Byzantine.
     #[doc(hidden)]
     pub fn refused_as_duplicate_by(&self) -> Option<MemberId> {
         self.problems.refused_as_duplicate_by().filter(|_| !self.view().joined())
     }
 
-    /// Has the member's next generation deliver `broadcast` again, along with the later broadcasts of its series.
+    /// Has the member's next generation deliver `broadcast` again, along with the later broadcasts
+    /// of its series.
     ///
-    /// Call this on [`NodeEvent::Stopped`], for each broadcast that the application has received but not processed.
-    /// The node does the same for the broadcasts that [`Node::poll`] has not returned by then.
+    /// Call this on [`NodeEvent::Stopped`], for each broadcast that the application has received
+    /// but not processed. The node does the same for the broadcasts that [`Node::poll`] has not
+    /// returned by then.
     pub fn redeliver_after_restart(&mut self, broadcast: &crate::Broadcast) {
         self.app.redeliver_after_restart(broadcast);
     }
 
-    /// Closes all links at once and cancels all requests, unlike [`Node::stop`]. The view is saved, so that the member can find
-    /// other members without seeds after a restart. Call [`Node::poll`] until it returns
-    /// [`NodeOutput::Wait`], then drop the node.
+    /// Closes all links at once and cancels all requests, unlike [`Node::stop`]. The view is saved,
+    /// so that the member can find other members without seeds after a restart. Call [`Node::poll`]
+    /// until it returns [`NodeOutput::Wait`], then drop the node.
     pub fn close(&mut self, now: Now) {
         let now = self.advance(now);
         if !self.stopped {

@@ -114,9 +114,11 @@ impl Node {
         }
     }
 
-    /// Reports a CA whose clock differs from the local one, unless the peers have found the local one wrong.
+    /// Reports a CA whose clock differs from the local one, unless the peers have found the local
+    /// one wrong.
     fn compare_clocks(&mut self, now: Now, ca_time: Wall) {
-        // The CA read its clock between the request and the response. The local one may have jumped meanwhile.
+        // The CA read its clock between the request and the response. The local one may have jumped
+        // meanwhile.
         let local = ca_time.clamp(self.ca_requested.min(now.wall), self.ca_requested.max(now.wall));
         let ahead_ms = ca_time.ahead_of(local);
 

@@ -1,9 +1,9 @@
 //! Seeds: the operator's names and the CA's contacts, as the indexed list that the core dials.
 //!
-//! The core takes each seed for one member, but a name may list every host of a cluster. Such a name
-//! is therefore replaced by a random sample of its addresses, each of which is a seed. Names are
-//! looked up again from time to time, and addresses at which no member is live become the new sample.
-//! That merges two clusters that have formed from the same name.
+//! The core takes each seed for one member, but a name may list every host of a cluster. Such a
+//! name is therefore replaced by a random sample of its addresses, each of which is a seed. Names
+//! are looked up again from time to time, and addresses at which no member is live become the new
+//! sample. That merges two clusters that have formed from the same name.
 
 use crate::{
     limits::{CONTACTS_MAX, FORMER_CONTACT_TTL},
@@ -40,7 +40,8 @@ struct Name {
     error: Option<String>,
 }
 
-/// The indexed list of seeds: one for each name, the CA's contacts, and the rest of each name's sample.
+/// The indexed list of seeds: one for each name, the CA's contacts, and the rest of each name's
+/// sample.
 #[derive(Debug)]
 pub(super) struct Seeds {
     list: Vec<Seed>,
@@ -140,8 +141,9 @@ impl Seeds {
         self.list = first.chain(contacts).chain(rest).take(SEEDS_MAX).collect();
     }
 
-    /// Makes `sample` the addresses that stand for a name, unless the current ones are all still `listed`,
-    /// and either cover it or have yet to be tried. Returns `true` if that has changed the list.
+    /// Makes `sample` the addresses that stand for a name, unless the current ones are all still
+    /// `listed`, and either cover it or have yet to be tried. Returns `true` if that has changed
+    /// the list.
     pub(super) fn set_sample(
         &mut self,
         seed: u16,
@@ -152,7 +154,8 @@ impl Seeds {
         let is_listed = name.sample.iter().all(|addr| listed.contains(addr));
         let is_covered = sample.iter().all(|addr| name.sample.contains(addr));
 
-        // Each lookup of a large name yields another sample, which would cancel the dials before they fail.
+        // Each lookup of a large name yields another sample, which would cancel the dials before
+        // they fail.
         let is_untried =
             name.sample.len() >= CONTACTS_MAX && self.list.iter().any(|seed| !seed.was_tried);
         if is_listed && (is_covered || is_untried) {

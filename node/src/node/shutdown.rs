@@ -10,8 +10,8 @@ use crate::app::{NodeEvent, Unfinished};
 use ifrit_core::{Command, Inbox, Mono, Now};
 use std::time::Duration;
 
-/// Time allowed for telling the peers and the CA of a departure, in addition to the gossip time. The core
-/// closes its links after half the gossip time.
+/// Time allowed for telling the peers and the CA of a departure, in addition to the gossip time.
+/// The core closes its links after half the gossip time.
 pub const LEAVE_MARGIN: Duration = Duration::from_secs(1);
 
 /// The progress of [`Node::leave`] or [`Node::stop`].
@@ -72,12 +72,14 @@ impl Shutdown {
 impl Node {
     /// Leaves the cluster in order. Keep running the event loop until [`NodeEvent::Stopped`].
     ///
-    /// The member first sets its draining flag, and serves until that has spread. It then refuses new work, finishes
-    /// the work that it has accepted, and hands its broadcasts and values to its neighbours. Together, these steps take
-    /// at most `drain_timeout`. Finally, the member tells the others that it has left.
+    /// The member first sets its draining flag, and serves until that has spread. It then refuses
+    /// new work, finishes the work that it has accepted, and hands its broadcasts and values to its
+    /// neighbours. Together, these steps take at most `drain_timeout`. Finally, the member tells
+    /// the others that it has left.
     ///
     /// To hand over your own data first, send [`Command::SetDraining`], and wait for
-    /// [`View::draining_known_at`](ifrit_core::view::View::draining_known_at). Then transfer the data, and call this method.
+    /// [`View::draining_known_at`](ifrit_core::view::View::draining_known_at). Then transfer the
+    /// data, and call this method.
     pub fn leave(&mut self, now: Now, drain_timeout: Duration) {
         let now = self.advance(now);
         if self.shutdown.phase > ShutdownPhase::Finishing {
@@ -90,7 +92,8 @@ impl Node {
             return;
         }
 
-        // With no actions pending, there is no back-pressure. A revoked member has nothing to announce.
+        // With no actions pending, there is no back-pressure. A revoked member has nothing to
+        // announce.
         self.execute_actions(now);
         match self.command(now, Command::PrepareLeave) {
             Ok(()) => self.shutdown.phase = ShutdownPhase::Announcing,
@@ -98,8 +101,8 @@ impl Node {
         }
     }
 
-    /// Like [`Node::leave`], but only finishes the accepted work, and tells no other member. Use this for a restart
-    /// within the patience.
+    /// Like [`Node::leave`], but only finishes the accepted work, and tells no other member. Use
+    /// this for a restart within the patience.
     pub fn stop(&mut self, now: Now, drain_timeout: Duration) {
         let now = self.advance(now);
         match self.shutdown.phase {
@@ -115,8 +118,8 @@ impl Node {
         }
     }
 
-    /// Sets the work that a shutdown must wait for in addition to [`Node::unfinished`], such as running handlers.
-    /// During a shutdown, update it before each call to [`Node::poll`].
+    /// Sets the work that a shutdown must wait for in addition to [`Node::unfinished`], such as
+    /// running handlers. During a shutdown, update it before each call to [`Node::poll`].
     pub fn set_unfinished(&mut self, work: Unfinished) {
         self.shutdown.external = work;
     }
@@ -126,8 +129,8 @@ impl Node {
         self.shutdown.phase
     }
 
-    /// Returns the outcome after [`NodeEvent::Stopped`]. Earlier in a shutdown, returns the outcome of ending the
-    /// process now.
+    /// Returns the outcome after [`NodeEvent::Stopped`]. Earlier in a shutdown, returns the outcome
+    /// of ending the process now.
     pub fn shutdown_outcome(&self) -> ShutdownOutcome {
         match self.shutdown.phase {
             ShutdownPhase::Announcing | ShutdownPhase::Finishing => {
@@ -156,7 +159,8 @@ impl Node {
         }
     }
 
-    /// Enters the next phase if it is due, and returns `true` in that case. The node must have no other work.
+    /// Enters the next phase if it is due, and returns `true` in that case. The node must have no
+    /// other work.
     pub(super) fn poll_shutdown(&mut self, now: Now) -> bool {
         let is_overdue = self.shutdown_deadline().is_some_and(|at| at <= now.mono);
         match self.shutdown.phase {
@@ -206,13 +210,15 @@ impl Node {
         self.shutdown.deadline = now.mono + self.view().params().gossip_time + LEAVE_MARGIN;
     }
 
-    /// The links close in the next step, so that the application can first return its unprocessed broadcasts.
+    /// The links close in the next step, so that the application can first return its unprocessed
+    /// broadcasts.
     fn begin_stopping(&mut self) {
         self.shutdown.phase = ShutdownPhase::Stopped;
         self.pending.push_back(PendingOutput::Notify(NodeEvent::Stopped));
     }
 
-    /// Returns `true` once the links are closed, and the CA has been notified or has proved unreachable.
+    /// Returns `true` once the links are closed, and the CA has been notified or has proved
+    /// unreachable.
     pub(super) fn has_left(&self) -> bool {
         self.transport.counters().links == 0 && self.ca.has_left()
     }

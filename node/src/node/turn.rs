@@ -134,8 +134,8 @@ impl Node {
         self.follow_certificate();
     }
 
-    /// Saves the core's certificate and uses it for links, if it has changed. After a restore from a backup, the
-    /// latest certificate comes from a peer instead of the CA.
+    /// Saves the core's certificate and uses it for links, if it has changed. After a restore from
+    /// a backup, the latest certificate comes from a peer instead of the CA.
     fn follow_certificate(&mut self) {
         let view = self.protocol.view();
         let der = view.own_certificate().der();
@@ -200,7 +200,8 @@ impl Node {
             || self.transport.transmit(now)
     }
 
-    /// Asks the core for a link that requests or streams are waiting for. Returns `false` if there is none.
+    /// Asks the core for a link that requests or streams are waiting for. Returns `false` if there
+    /// is none.
     fn request_link(&mut self, now: Now) -> bool {
         let Some(member) = self.app.next_needed_link() else { return false };
         // This input is never rejected.
@@ -311,8 +312,9 @@ impl Node {
         self.core(now, input)
     }
 
-    /// Marks a new link as used if its retired predecessor still carries calls. The core could otherwise evict the new
-    /// link before the next review, and retiring it would close the old one.
+    /// Marks a new link as used if its retired predecessor still carries calls. The core could
+    /// otherwise evict the new link before the next review, and retiring it would close the old
+    /// one.
     fn protect_retired_link(&mut self, now: Now, member: MemberId) {
         let is_used =
             self.transport.retired_link(&member).is_some_and(|link| self.app.uses(&member, link));
@@ -533,7 +535,8 @@ impl Node {
 
         self.pending.push_back(PendingOutput::Notify(event));
 
-        // A member that starts alone learns that its seeds are unreachable just as it becomes ready.
+        // A member that starts alone learns that its seeds are unreachable just as it becomes
+        // ready.
         if self.view().is_ready() {
             self.resolve(ProblemKind::SeedsUnreachable);
         }
@@ -711,8 +714,9 @@ impl Node {
         self.budget = self.budget.saturating_sub(work);
     }
 
-    /// Once per gossip time, reviews the problems and the seeds' names, closes the retired links that the application no
-    /// longer uses, and tells the core which links it does use. Returns `false` if that is not due.
+    /// Once per gossip time, reviews the problems and the seeds' names, closes the retired links
+    /// that the application no longer uses, and tells the core which links it does use. Returns
+    /// `false` if that is not due.
     ///
     /// Needs no timer, because pings cause turns.
     fn review_links(&mut self, now: Now) -> bool {

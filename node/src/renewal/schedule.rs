@@ -10,10 +10,10 @@
 //!
 //! **Check-ins.** The CA hands out only members that have checked in recently as contacts. Its
 //! response contains the revocation list and the addresses of other members. Each member announces
-//! the deadline for its next check-in, which grows with the cluster to limit the CA's load.
-//! A member that has not joined, or is unconfirmed, checks in more often, because it needs more
-//! contacts. It does so every few seconds while no contact offers a view, because the CA may conclude that
-//! the cluster has stopped. A member that leaves notifies the CA.
+//! the deadline for its next check-in, which grows with the cluster to limit the CA's load. A
+//! member that has not joined, or is unconfirmed, checks in more often, because it needs more
+//! contacts. It does so every few seconds while no contact offers a view, because the CA may
+//! conclude that the cluster has stopped. A member that leaves notifies the CA.
 //!
 //! **Random draws.** Revocations and roots spread by gossip, so they only need *some* member to
 //! check in. Deadlines cannot ensure that: after a mass start or a mass crash, all of them may be
@@ -21,9 +21,9 @@
 //! probability of [`DRAWN`] divided by the current number of live members. The CA also relies on
 //! this to tell a running cluster from a stopped one.
 //!
-//! **Recovery.** A failed request is repeated at a steady rate, so that the member notices the end of the
-//! fault, however long that has lasted. A member whose certificate is not valid checks in often. Lists that a
-//! restored CA lacks are returned to it after a check-in.
+//! **Recovery.** A failed request is repeated at a steady rate, so that the member notices the end
+//! of the fault, however long that has lasted. A member whose certificate is not valid checks in
+//! often. Lists that a restored CA lacks are returned to it after a check-in.
 
 #[cfg(test)]
 mod tests;
@@ -48,8 +48,9 @@ const DRAW_INTERVAL: Duration = Duration::from_secs(5);
 /// Expected number of members per draw. If all members that count as live can reach the CA, a
 /// draw has no check-in with a probability of at most e⁻⁴.
 const DRAWN: u64 = 4;
-/// Check-in interval of a member that has not joined and is isolated. There is no backoff, because the cluster may
-/// stop at any time, and the CA can notice that only while requests arrive every few seconds.
+/// Check-in interval of a member that has not joined and is isolated. There is no backoff, because
+/// the cluster may stop at any time, and the CA can notice that only while requests arrive every
+/// few seconds.
 const ISOLATED_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum interval between the check-ins of one member.
 const INTERVAL_MAX: Duration = Duration::from_secs(3600);
@@ -58,12 +59,15 @@ const INTERVAL_MAX: Duration = Duration::from_secs(3600);
 const JOINING_INTERVAL_MIN: Duration = Duration::from_secs(10);
 /// With jitter, this is at most a minute, the time within which members must fetch a revocation.
 const JOINING_INTERVAL_MAX: Duration = Duration::from_secs(40);
-/// Check-in interval of a member without a valid certificate, which needs the CA to return to service.
+/// Check-in interval of a member without a valid certificate, which needs the CA to return to
+/// service.
 const EXPIRED_INTERVAL: Duration = Duration::from_secs(15);
-/// Average delay before a failed request is repeated. Up to 200 members, the next attempt follows within 30 s.
+/// Average delay before a failed request is repeated. Up to 200 members, the next attempt follows
+/// within 30 s.
 const FAILED_INTERVAL: Duration = Duration::from_secs(15);
 /// The same delay per live member, which applies in a large cluster. It limits the load on a CA
-/// that has just returned to ten check-ins per second, and as many renewals of long-lived certificates.
+/// that has just returned to ten check-ins per second, and as many renewals of long-lived
+/// certificates.
 const FAILED_INTERVAL_PER_MEMBER: Duration = Duration::from_millis(100);
 /// Number of attempts to renew that fit into the lifetime of a short-lived certificate.
 const ATTEMPTS_PER_LIFETIME: u32 = 32;
@@ -210,7 +214,8 @@ impl CaSchedule {
         }
     }
 
-    /// Handles a response to a check-in. A failed renewal is repeated at once if the CA has just returned.
+    /// Handles a response to a check-in. A failed renewal is repeated at once if the CA has just
+    /// returned.
     pub(crate) fn on_reached(&mut self, now: Now) {
         let has_returned = std::mem::take(&mut self.has_failed);
         if has_returned {
@@ -220,14 +225,15 @@ impl CaSchedule {
         self.renewal_check_at = now.mono;
     }
 
-    /// Handles a check-in without a response, and schedules another. Returns `true` if the previous one has
-    /// failed too, which a restart of the CA does not explain.
+    /// Handles a check-in without a response, and schedules another. Returns `true` if the previous
+    /// one has failed too, which a restart of the CA does not explain.
     pub(crate) fn on_check_in_failed(&mut self, live: usize) -> bool {
         self.repeat_check_in(live);
         std::mem::replace(&mut self.has_failed, true)
     }
 
-    /// Schedules another check-in after an unsuccessful one, so that the member notices the end of the fault.
+    /// Schedules another check-in after an unsuccessful one, so that the member notices the end of
+    /// the fault.
     pub(crate) fn repeat_check_in(&mut self, live: usize) {
         let delay = jittered(failed_interval(live), &mut self.rng);
         self.check_in_at = self.check_in_at.min(self.requested_at + delay);
@@ -238,14 +244,14 @@ impl CaSchedule {
         self.identity.certificate.not_after < now || self.is_postdated(now)
     }
 
-    /// Returns `true` if the certificate is not valid yet. Only a renewal shows whether the CA's clock
-    /// was ahead, or the local one is behind.
+    /// Returns `true` if the certificate is not valid yet. Only a renewal shows whether the CA's
+    /// clock was ahead, or the local one is behind.
     fn is_postdated(&self, now: Wall) -> bool {
         self.identity.certificate.not_before > now + self.max_clock_skew()
     }
 
-    /// Returns `true` if the certificate's root was replaced at a time that is still in the future. The CA's clock was
-    /// then ahead, so the certificate's remaining lifetime is unknown.
+    /// Returns `true` if the certificate's root was replaced at a time that is still in the future.
+    /// The CA's clock was then ahead, so the certificate's remaining lifetime is unknown.
     fn is_overlap_unknown(&self, now: Wall) -> bool {
         self.identity.certificate.is_issued_by_former() && self.identity.root.not_before > now
     }
@@ -474,8 +480,8 @@ impl CaSchedule {
                 interval.min(self.lifetime() / ATTEMPTS_PER_LIFETIME).max(CHECK_INTERVAL_MIN);
         }
 
-        // The interval includes the failed attempt, so that a timeout does not delay the recovery. The retry is never
-        // due at once, or renewals would starve an overdue check-in.
+        // The interval includes the failed attempt, so that a timeout does not delay the recovery.
+        // The retry is never due at once, or renewals would starve an overdue check-in.
         let retry_at = self.requested_at + jittered(interval, &mut self.rng);
         self.retry_at = Some(retry_at.max(now.mono + CHECK_INTERVAL_MIN / 2));
         self.renewal_check_at = now.mono + self.next_renewal_check(now);
@@ -550,8 +556,8 @@ impl CaSchedule {
         self.lifetime_start() + if is_rotated { jitter / 2 } else { lifetime / 2 + jitter / 6 }
     }
 
-    /// Returns the time at which the certificate was issued, or its root was replaced. Both are backdated by the max
-    /// clock skew.
+    /// Returns the time at which the certificate was issued, or its root was replaced. Both are
+    /// backdated by the max clock skew.
     fn lifetime_start(&self) -> Wall {
         let Identity { certificate, root, .. } = &self.identity;
         let start = if certificate.is_issued_by_former() {

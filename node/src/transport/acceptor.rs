@@ -151,8 +151,8 @@ impl Acceptor {
         self.open >= HALF_OPEN_MAX
     }
 
-    /// Returns `true` if a handshake from `addr` may exceed [`HALF_OPEN_MAX`]. Each member address has
-    /// one slot of its own, because all members may call this one at the same moment.
+    /// Returns `true` if a handshake from `addr` may exceed [`HALF_OPEN_MAX`]. Each member address
+    /// has one slot of its own, because all members may call this one at the same moment.
     pub(super) fn has_member_slot(&self, connections: &Connections, addr: SocketAddr) -> bool {
         let uses_slot = |link: &Link| link.is_half_open() && link.remote_addr() == addr;
         self.member_addrs.contains(addr) && !connections.iter().any(|(_, link)| uses_slot(link))

@@ -118,7 +118,8 @@ fn transport() -> TransportConfig {
         // Disabling MTU discovery saves 11.8 kB per link.
         .mtu_discovery_config(None)
         .congestion_controller_factory(Arc::new(BypassFactory))
-        // Detect loss by time alone. At 100 Mbit/s, a packet that is 0.3 ms late has been overtaken by three others.
+        // Detect loss by time alone. At 100 Mbit/s, a packet that is 0.3 ms late has been overtaken
+        // by three others.
         .packet_threshold(u32::MAX)
         .ack_frequency_config(None)
         .allow_spin(false)

@@ -1,13 +1,14 @@
-//! quinn's CUBIC behind the [loss filter](super::loss_filter), with a window that single packets may exceed. The
-//! controller also tracks the newest acknowledged packet and the lack of data, which quinn-proto does not otherwise expose.
+//! quinn's CUBIC behind the [loss filter](super::loss_filter), with a window that single packets
+//! may exceed. The controller also tracks the newest acknowledged packet and the lack of data,
+//! which quinn-proto does not otherwise expose.
 //!
-//! While it has anything but acknowledgements to send, quinn-proto checks `in_flight + 1200 < window` before each
-//! packet. Two kinds of packet must not wait for that:
+//! While it has anything but acknowledgements to send, quinn-proto checks
+//! `in_flight + 1200 < window` before each packet. Two kinds of packet must not wait for that:
 //!
-//! - **Pings.** Losses shrink the window to two packets, so a lossy link would block its own pings (44 % of them at
-//!   a loss rate of 40 %). For the same reason, the window has a lower bound.
-//! - **Acknowledgements.** If both ends fill their windows at once, each withholds the acknowledgement that the
-//!   other needs, and the link stalls until a probe timeout.
+//! - **Pings.** Losses shrink the window to two packets, so a lossy link would block its own pings
+//!   (44 % of them at a loss rate of 40 %). For the same reason, the window has a lower bound.
+//! - **Acknowledgements.** If both ends fill their windows at once, each withholds the
+//!   acknowledgement that the other needs, and the link stalls until a probe timeout.
 
 use super::loss_filter::{Cause, LossFilter};
 use crate::limits::{ACK_DELAY, MTU, WINDOW_FLOOR};
@@ -74,7 +75,8 @@ pub(super) fn last_acked(connection: &Connection) -> Option<Acked> {
     BypassController::of(connection)?.acked
 }
 
-/// Returns the last time at which an acknowledgement has arrived while the connection had nothing to send.
+/// Returns the last time at which an acknowledgement has arrived while the connection had nothing
+/// to send.
 pub(super) fn last_idle(connection: &Connection) -> Option<Instant> {
     BypassController::of(connection)?.last_idle
 }
@@ -85,7 +87,8 @@ struct BypassController {
     /// Time at which CUBIC was started, which happens again after each outage.
     started: Instant,
     last_ack: Instant,
-    /// Time at which acknowledgements last resumed after a gap. A busy link has no gap of more than one round trip.
+    /// Time at which acknowledgements last resumed after a gap. A busy link has no gap of more than
+    /// one round trip.
     silence_ended: Instant,
     loss_filter: LossFilter,
     last_idle: Option<Instant>,
@@ -147,7 +150,8 @@ impl Controller for BypassController {
         persistent: bool,
         lost_bytes: u64,
     ) {
-        // quinn reports an outage in several parts. A later part would end the new slow start at once.
+        // quinn reports an outage in several parts. A later part would end the new slow start at
+        // once.
         if sent < self.started {
             return;
         }
@@ -157,13 +161,15 @@ impl Controller for BypassController {
             return;
         }
 
-        // quinn misses an outage if the first acknowledgement after it is for an old packet, and inflates the round trip.
+        // quinn misses an outage if the first acknowledgement after it is for an old packet, and
+        // inflates the round trip.
         let is_outage = persistent || sent < self.silence_ended;
         if !is_outage {
             return self.cubic.on_congestion_event(now, sent, persistent, lost_bytes);
         }
 
-        // An outage says nothing about the path's capacity, so the link starts over, like a new one.
+        // An outage says nothing about the path's capacity, so the link starts over, like a new
+        // one.
         self.cubic = Cubic::new(Arc::default(), now, MTU);
         self.started = now;
         self.loss_filter = LossFilter::new(now);

@@ -30,7 +30,8 @@ struct Slot {
 #[derive(Default)]
 pub(super) struct Connections {
     slots: Vec<Option<Box<Slot>>>,
-    /// Removed links whose events may still be queued. The data that they have received stays readable.
+    /// Removed links whose events may still be queued. The data that they have received stays
+    /// readable.
     removed: BTreeMap<LinkKey, Box<Slot>>,
     generations: u32,
     panics: u64,

@@ -49,7 +49,8 @@ impl Dialer {
     /// Queues a dial. Returns `false` if the queue is full.
     ///
     /// A member's further addresses do not queue again: they follow its first, or come next if that
-    /// `has_started`. Otherwise, a burst of silent first addresses would keep all others from being tried.
+    /// `has_started`. Otherwise, a burst of silent first addresses would keep all others from being
+    /// tried.
     pub(super) fn push(&mut self, target: DialTarget, addr: SocketAddr, has_started: bool) -> bool {
         if self.queue.len() >= DIALS_WAITING_MAX {
             return false;

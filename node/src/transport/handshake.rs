@@ -18,8 +18,8 @@ use std::{
 };
 
 impl Transport {
-    /// Dials one address of a member, unless it has a link or that dial is in progress. Emits `Up` or
-    /// `DialFailed`, unless the dial is cancelled.
+    /// Dials one address of a member, unless it has a link or that dial is in progress. Emits `Up`
+    /// or `DialFailed`, unless the dial is cancelled.
     pub(crate) fn dial(&mut self, now: Now, member: MemberId, addr: SocketAddr) {
         let target = DialTarget::Member(member);
         if member == self.me {

@@ -23,8 +23,8 @@ pub(super) fn lane_of(opener: u8) -> Option<Lane> {
     Lane::ALL.into_iter().find(|&lane| lane as u8 == opener)
 }
 
-/// Returns the stream priority of a lane. Earlier lanes rank higher. Application messages take turns
-/// with requests and streams.
+/// Returns the stream priority of a lane. Earlier lanes rank higher. Application messages take
+/// turns with requests and streams.
 fn priority(lane: Lane) -> i32 {
     match lane {
         Lane::App => super::send_queue::BULK_PRIORITY,

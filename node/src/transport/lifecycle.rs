@@ -103,7 +103,8 @@ impl Transport {
                 LinkEvent::Finished { stream: stream(id) }
             }
             StreamEvent::Available { dir: Dir::Bi } => LinkEvent::Available { member },
-            // `poll_lanes` runs after every event. It also accepts new streams, and writes queued data.
+            // `poll_lanes` runs after every event. It also accepts new streams, and writes queued
+            // data.
             _ => return,
         };
         self.events.push(link_event);
@@ -151,8 +152,8 @@ impl Transport {
             self.on_malformed(slot, at);
         }
 
-        // Streams come after the lanes. Messages cannot starve them, because their window is smaller than the
-        // link's.
+        // Streams come after the lanes. Messages cannot starve them, because their window is
+        // smaller than the link's.
         self.connections.with(slot, |link| {
             let (queue, conn) = link.send_queue();
             queue.flush(conn, |id| {

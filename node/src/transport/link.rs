@@ -90,8 +90,8 @@ pub(super) struct Link {
     /// Whether something has arrived in this turn that is normally not followed by data in either
     /// direction: a ping, a pong, or a change of values.
     needs_prompt_ack: bool,
-    /// Rate limits for the peer's pings and pongs, and for its changes of address, on a clock that starts at
-    /// `started`.
+    /// Rate limits for the peer's pings and pongs, and for its changes of address, on a clock that
+    /// starts at `started`.
     pings: TokenBucket,
     migrations: TokenBucket,
     /// Time of the next QUIC ping, once the link is retired.
@@ -245,7 +245,8 @@ impl Link {
         }
     }
 
-    /// Returns `true` for a dial whose confirmation may be in flight. The link is then already up at the peer's end.
+    /// Returns `true` for a dial whose confirmation may be in flight. The link is then already up
+    /// at the peer's end.
     pub(super) fn expects_confirmation(&self, now: Instant, round_trip: Duration) -> bool {
         matches!(self.stage, Stage::Unconfirmed { since } if now < since + round_trip)
     }
@@ -463,8 +464,8 @@ impl Link {
         self.conn.set_receive_window(VarInt::from_u64(size).unwrap_or(VarInt::MAX));
     }
 
-    /// Counts bytes of requests and responses, which may grow the receive window by up to `available` bytes.
-    /// Returns the growth.
+    /// Counts bytes of requests and responses, which may grow the receive window by up to
+    /// `available` bytes. Returns the growth.
     pub(super) fn on_bodies_read(&mut self, bytes: usize, available: u64) -> u64 {
         let growth = self.receive_window.on_bodies_read(
             bytes,
@@ -568,7 +569,8 @@ impl Link {
         self.lanes_in[lane as usize] = None;
     }
 
-    /// Returns the queue of the bidirectional streams' writes, and the connection that it writes to.
+    /// Returns the queue of the bidirectional streams' writes, and the connection that it writes
+    /// to.
     pub(super) fn send_queue(&mut self) -> (&mut SendQueue, &mut Connection) {
         (&mut self.send_queue, &mut self.conn)
     }

@@ -109,7 +109,8 @@ impl fmt::Debug for Transport {
 }
 
 impl Transport {
-    /// Creates a transport without links. `origin` is the instant that corresponds to `Mono::ORIGIN`.
+    /// Creates a transport without links. `origin` is the instant that corresponds to
+    /// `Mono::ORIGIN`.
     pub(crate) fn new(
         identity: &Identity,
         seed: RngSeed,
@@ -167,8 +168,8 @@ impl Transport {
         FlowControl::new(&mut self.connections, key)
     }
 
-    /// Opens a stream to a member. Returns `None` if there is no link or no stream credit: try again after
-    /// [`LinkEvent::Up`] or [`LinkEvent::Available`].
+    /// Opens a stream to a member. Returns `None` if there is no link or no stream credit: try
+    /// again after [`LinkEvent::Up`] or [`LinkEvent::Available`].
     pub(crate) fn open_stream(&mut self, to: &MemberId) -> Option<StreamKey> {
         self.open_stream_on(self.link_to(to)?)
     }
@@ -206,7 +207,8 @@ impl Transport {
                 self.connections.with(handle.0, |link| link.on_packet(at, from, event));
                 self.connections.mark_busy(handle.0);
             }
-            // The peer would prefer this link to one from the member's next generation, until it timed out.
+            // The peer would prefer this link to one from the member's next generation, until it
+            // timed out.
             Ok(Some(DatagramEvent::NewConnection(incoming))) if self.is_closed => {
                 self.endpoint.quic().ignore(incoming)
             }
@@ -377,7 +379,8 @@ impl Transport {
         }
     }
 
-    /// Like [`Transport::close`], for lack of capacity. Requests and streams on a retired link continue.
+    /// Like [`Transport::close`], for lack of capacity. Requests and streams on a retired link
+    /// continue.
     pub(crate) fn refuse(&mut self, now: Now, member: MemberId) {
         let at = self.endpoint.tick(now);
         tracing::debug!(%member, "refusing link");
@@ -392,8 +395,8 @@ impl Transport {
     /// dials to it. A spare link takes over, because it is newer. Only the takeover and the
     /// termination of streams are reported.
     ///
-    /// A dial that has completed its handshake within the last `round_trip` continues, because the peer may have sent
-    /// messages on it.
+    /// A dial that has completed its handshake within the last `round_trip` continues, because the
+    /// peer may have sent messages on it.
     pub(crate) fn abandon(
         &mut self,
         now: Now,
@@ -488,8 +491,8 @@ impl Transport {
         }
     }
 
-    /// Returns `true` if a member has completed a handshake with this local address, which therefore is not a
-    /// broadcast or multicast address.
+    /// Returns `true` if a member has completed a handshake with this local address, which
+    /// therefore is not a broadcast or multicast address.
     pub(crate) fn has_link_at(&self, local: IpAddr) -> bool {
         let mut links = self.connections.iter().map(|(_, link)| link);
         links.any(|link| link.stage() == Stage::Up && link.local_ip() == Some(local))

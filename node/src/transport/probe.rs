@@ -1,4 +1,5 @@
-//! Seed probes: small packets that check whether any member is at an address whose last dial failed.
+//! Seed probes: small packets that check whether any member is at an address whose last dial
+//! failed.
 //!
 //! An unanswered dial costs six padded packets (7.4 kB), and a seed that is down is dialled
 //! indefinitely. The core's probes (R10) cannot replace seed probes, because they must name the
@@ -55,8 +56,8 @@ pub(super) struct SeedProbes {
     response_word: Word,
     rng: Rng,
     pending: Vec<SeedProbe>,
-    /// Addresses to which dials are likely to fail. An address is removed when its probe gets a response,
-    /// or when a link to it opens.
+    /// Addresses to which dials are likely to fail. An address is removed when its probe gets a
+    /// response, or when a link to it opens.
     unreachable: BTreeSet<SocketAddr>,
 }
 

@@ -1,13 +1,14 @@
-//! Sizes a link's QUIC receive window, which limits how much unread data the peer can make this member
-//! buffer.
+//! Sizes a link's QUIC receive window, which limits how much unread data the peer can make this
+//! member buffer.
 //!
-//! The size that a link needs changes as streams open and close, but QUIC cannot take back flow-control
-//! credit. When its window shrinks, quinn only records a debt, which it deducts from the credit for later
-//! reads. When its window grows, it grants new credit at once, regardless of that debt. This window therefore
-//! shrinks only as data is read, which keeps the debt from accumulating.
+//! The size that a link needs changes as streams open and close, but QUIC cannot take back
+//! flow-control credit. When its window shrinks, quinn only records a debt, which it deducts from
+//! the credit for later reads. When its window grows, it grants new credit at once, regardless of
+//! that debt. This window therefore shrinks only as data is read, which keeps the debt from
+//! accumulating.
 //!
-//! For example, Bob repeatedly opens and closes a stream that needs 64 KiB, and sends no data. His credit in
-//! KiB is:
+//! For example, Bob repeatedly opens and closes a stream that needs 64 KiB, and sends no data. His
+//! credit in KiB is:
 //!
 //! ```text
 //!                           start   open   close   open   close   open
@@ -17,9 +18,9 @@
 //!
 //! After the last stream has closed, the window returns to 512 KiB once 64 KiB have been read.
 //!
-//! The window also grows when the *bodies* of requests and responses arrive quickly, because a peer can send
-//! at most one window per round trip. Reading 128 KiB of bodies in one round trip doubles the initial
-//! 512 KiB.
+//! The window also grows when the *bodies* of requests and responses arrive quickly, because a peer
+//! can send at most one window per round trip. Reading 128 KiB of bodies in one round trip doubles
+//! the initial 512 KiB.
 
 use crate::limits::{BODY_WINDOW_MAX, LINK_WINDOW};
 use std::time::{Duration, Instant};
@@ -43,8 +44,8 @@ impl Default for ReceiveWindow {
 }
 
 impl ReceiveWindow {
-    /// Sets the size that lanes and streams need, and returns the window's new size. An increase applies at
-    /// once, whereas a decrease is left to [`Self::on_read`].
+    /// Sets the size that lanes and streams need, and returns the window's new size. An increase
+    /// applies at once, whereas a decrease is left to [`Self::on_read`].
     pub(super) fn set_needed(&mut self, needed: u64) -> u64 {
         self.needed = needed + self.for_bodies;
         self.size = self.size.max(self.needed);
@@ -55,9 +56,9 @@ impl ReceiveWindow {
         self.for_bodies
     }
 
-    /// Counts bytes of requests and responses. If a quarter of their window arrives within one round trip, the window
-    /// will soon limit the sender, so it doubles, by at most `available` bytes. Returns the growth, after which
-    /// [`ReceiveWindow::set_needed`] must follow.
+    /// Counts bytes of requests and responses. If a quarter of their window arrives within one
+    /// round trip, the window will soon limit the sender, so it doubles, by at most `available`
+    /// bytes. Returns the growth, after which [`ReceiveWindow::set_needed`] must follow.
     pub(super) fn on_bodies_read(
         &mut self,
         bytes: usize,
@@ -69,7 +70,8 @@ impl ReceiveWindow {
         let (_, read) = self.round.get_or_insert((now, 0));
         *read += bytes as u64;
 
-        // The rest of `size` is set aside for lanes and message streams, so bodies cannot count on it.
+        // The rest of `size` is set aside for lanes and message streams, so bodies cannot count on
+        // it.
         let window = u64::from(LINK_WINDOW) + self.for_bodies;
         if *read < window / 4 {
             return 0;
@@ -80,8 +82,8 @@ impl ReceiveWindow {
         growth
     }
 
-    /// Shrinks the window towards the needed size, by at most the `bytes` that have been read, since the peer
-    /// has spent that much credit. Returns the window's new size.
+    /// Shrinks the window towards the needed size, by at most the `bytes` that have been read,
+    /// since the peer has spent that much credit. Returns the window's new size.
     pub(super) fn on_read(&mut self, bytes: usize) -> u64 {
         self.size = self.size.saturating_sub(bytes as u64).max(self.needed);
         self.size

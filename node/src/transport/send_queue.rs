@@ -1,15 +1,17 @@
 //! Shares a link's send window among its streams.
 //!
-//! quinn sends the streams that have data in turn, but gives free space in the window to whichever stream is
-//! written first. All writes therefore pass through this queue:
+//! quinn sends the streams that have data in turn, but gives free space in the window to whichever
+//! stream is written first. All writes therefore pass through this queue:
 //!
-//! 1. A small write is *expedited* if its [flow](Flow) has sent little, like a sparse flow in FQ-CoDel (RFC 8290). It
-//!    waits neither for the queue, nor for space in the window, nor for what quinn has buffered.
+//! 1. A small write is *expedited* if its [flow](Flow) has sent little, like a sparse flow in
+//!    FQ-CoDel (RFC 8290). It waits neither for the queue, nor for space in the window, nor for
+//!    what quinn has buffered.
 //! 2. For all other writes, flows take turns of one quantum, separately for each size.
 //! 3. Within a flow, writes go in order, so that few bodies are incomplete at the receiver.
 //!
-//! A stream that is blocked blocks the queue. With a correct peer, only the link's windows do that for longer than
-//! a round trip: a request fits into its stream's window, and a message stream stays within its credit.
+//! A stream that is blocked blocks the queue. With a correct peer, only the link's windows do that
+//! for longer than a round trip: a request fits into its stream's window, and a message stream
+//! stays within its credit.
 
 use crate::{
     limits::{
@@ -25,8 +27,8 @@ use std::{
     ops::Range,
 };
 
-/// The priority of all application data that is not expedited. quinn's priorities are strict, so anything above it
-/// must be limited.
+/// The priority of all application data that is not expedited. quinn's priorities are strict, so
+/// anything above it must be limited.
 pub(super) const BULK_PRIORITY: i32 = -1;
 
 pub(super) struct SendQueue {
@@ -39,7 +41,8 @@ pub(super) struct SendQueue {
     next_ticket: u64,
     /// Bytes of ordinary writes in this turn, which ends after a quantum.
     turn: usize,
-    /// Bytes of expedited writes in this turn. They are limited, so that they cannot starve the others.
+    /// Bytes of expedited writes in this turn. They are limited, so that they cannot starve the
+    /// others.
     expedited: Usage<Flow>,
 }
 
@@ -95,8 +98,8 @@ impl Write {
         Ok(written)
     }
 
-    /// Like [`Write::advance`], for a write that is not expedited. Its stream never regains the initial priority,
-    /// which would apply to all of its buffered data.
+    /// Like [`Write::advance`], for a write that is not expedited. Its stream never regains the
+    /// initial priority, which would apply to all of its buffered data.
     fn advance_as_bulk(
         &mut self,
         conn: &mut Connection,
@@ -113,12 +116,15 @@ impl SendQueue {
         self.window
     }
 
-    /// Grows the window as far as the path can fill it in two round trips. Buffered data uses up the peer's flow control
-    /// credit, so on a slow path, more would only hold up the lanes and the expedited writes.
+    /// Grows the window as far as the path can fill it in two round trips. Buffered data uses up
+    /// the peer's flow control credit, so on a slow path, more would only hold up the lanes and the
+    /// expedited writes.
     ///
-    /// The window does not shrink with the congestion window, because no flow would get a turn until the excess was sent.
+    /// The window does not shrink with the congestion window, because no flow would get a turn
+    /// until the excess was sent.
     fn update_window(&mut self, conn: &mut Connection) {
-        // On a short path, nothing is lost, so the congestion window grows far beyond what the path holds.
+        // On a short path, nothing is lost, so the congestion window grows far beyond what the path
+        // holds.
         let path_max = (SEND_RATE_MAX as f64 * conn.min_rtt().as_secs_f64()) as u64;
         let useful = conn.congestion_state().window().saturating_mul(2).min(path_max);
 
@@ -219,7 +225,8 @@ impl SendQueue {
         self.dequeue(id);
     }
 
-    /// Writes until the link is blocked. Calls `on_flushed` for each stream that has no more queued data.
+    /// Writes until the link is blocked. Calls `on_flushed` for each stream that has no more queued
+    /// data.
     pub(super) fn flush(&mut self, conn: &mut Connection, mut on_flushed: impl FnMut(StreamId)) {
         self.update_window(conn);
 

@@ -118,8 +118,8 @@ impl<'a> Stream<'a> {
 
     /// Sends `bytes` as part of `flow`. Fails if the peer has stopped reading, or the link is gone.
     ///
-    /// What does not fit into the send window is queued, and a `Writable` event follows once it has been written.
-    /// The caller must bound what it queues.
+    /// What does not fit into the send window is queued, and a `Writable` event follows once it has
+    /// been written. The caller must bound what it queues.
     pub(crate) fn send(&mut self, flow: &Flow, bytes: Bytes) -> Result<(), Reset> {
         let all = 0..bytes.len();
         self.send_part(flow, bytes, all)
@@ -162,7 +162,8 @@ impl<'a> Stream<'a> {
         link.is_some_and(|link| link.quic().send_stream(self.key.id).stopped() == Ok(None))
     }
 
-    /// Writes as much as flow control allows, ahead of the queue, like a peer with another implementation.
+    /// Writes as much as flow control allows, ahead of the queue, like a peer with another
+    /// implementation.
     #[cfg(test)]
     pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<usize, Reset> {
         let id = self.key.id;
@@ -238,7 +239,8 @@ impl<'a> FlowControl<'a> {
         self.connections.update(self.link, |link| link.set_receive_window(window));
     }
 
-    /// Records that `bytes` of requests or responses have been read, which may grow the receive window.
+    /// Records that `bytes` of requests or responses have been read, which may grow the receive
+    /// window.
     pub(crate) fn on_bodies_read(&mut self, bytes: usize) {
         self.connections.on_bodies_read(self.link, bytes);
     }

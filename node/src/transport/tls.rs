@@ -74,8 +74,8 @@ impl TimeProvider for WallClock {
 /// [`ifrit_core::adapter`]. A [`Node`](crate::Node) does not need them.
 ///
 /// Both ends present a member certificate, and prove that they hold its key (TLS 1.3). Any current
-/// certificate of the cluster is accepted. The adapter checks who has responded, and so recognises a seed
-/// that is the member itself. The core checks for revocation.
+/// certificate of the cluster is accepted. The adapter checks who has responded, and so recognises
+/// a seed that is the member itself. The core checks for revocation.
 ///
 /// ```
 /// use ifrit_core::Wall;
@@ -125,8 +125,8 @@ impl TlsConfigs {
         ServerName::try_from(ANY_MEMBER).expect("the name is a valid DNS name")
     }
 
-    /// Uses the member's current root and certificate for new connections. Call this after a renewal, and
-    /// after [`Notification::RootRotated`](ifrit_core::Notification::RootRotated).
+    /// Uses the member's current root and certificate for new connections. Call this after a
+    /// renewal, and after [`Notification::RootRotated`](ifrit_core::Notification::RootRotated).
     ///
     /// # Errors
     /// Fails if rustls rejects the root or the certificate.
@@ -140,9 +140,9 @@ impl TlsConfigs {
         Ok(())
     }
 
-    /// Returns the successor of the member's root, if a peer has presented one in a handshake. Pass its
-    /// [bundle](Root::bundle) to [`Command::SetRoot`](ifrit_core::Command::SetRoot) before you report that
-    /// handshake, because the peer's certificate depends on it.
+    /// Returns the successor of the member's root, if a peer has presented one in a handshake. Pass
+    /// its [bundle](Root::bundle) to [`Command::SetRoot`](ifrit_core::Command::SetRoot) before you
+    /// report that handshake, because the peer's certificate depends on it.
     pub fn learned_root(&self) -> Option<Root> {
         self.tls.learned_root()
     }

@@ -17,11 +17,13 @@ const RESERVED: u32 = 0xffff_ff00;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Code {
-    /// A code that the application defines. Numbers from `0xffff_ff00` are reserved for the library.
+    /// A code that the application defines. Numbers from `0xffff_ff00` are reserved for the
+    /// library.
     Application(u32),
     /// The member has no handler for the topic.
     NoHandler,
-    /// The member has shed a request before its handler ran, or has too much data in incomplete messages.
+    /// The member has shed a request before its handler ran, or has too much data in incomplete
+    /// messages.
     Busy,
     /// The handler panicked.
     Panic,

@@ -152,7 +152,8 @@ pub enum Event {
     Notice(Notice),
 }
 
-/// The reason a member is down. Serialised in JSON under the key `evidence`, `unanswered` or `cause`.
+/// The reason a member is down. Serialised in JSON under the key `evidence`, `unanswered` or
+/// `cause`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
@@ -363,7 +364,8 @@ impl Event {
         }
     }
 
-    /// Returns the name of the event's kind, as used in JSON. Each problem and each notice is a kind.
+    /// Returns the name of the event's kind, as used in JSON. Each problem and each notice is a
+    /// kind.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Problem(problem) => problem.kind().as_str(),

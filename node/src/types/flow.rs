@@ -19,8 +19,8 @@ impl Flow {
     }
 }
 
-/// The size class of a body. Each class has its own queues and budgets, so small bodies never wait behind
-/// large ones.
+/// The size class of a body. Each class has its own queues and budgets, so small bodies never wait
+/// behind large ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Size {
     Small,

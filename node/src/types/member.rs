@@ -24,9 +24,9 @@ pub struct Member {
     pub id: MemberId,
     /// The member's liveness state.
     pub state: State,
-    /// Whether the member is *draining*: it is live, but owns no keys, and should be given no new work.
-    /// A member drains on its application's word, before it leaves, until it has rejoined after leaving, and
-    /// while it loses most packets.
+    /// Whether the member is *draining*: it is live, but owns no keys, and should be given no new
+    /// work. A member drains on its application's word, before it leaves, until it has rejoined
+    /// after leaving, and while it loses most packets.
     #[serde(default, rename = "draining", skip_serializing_if = "std::ops::Not::not")]
     pub is_draining: bool,
     /// The name in the member's certificate.
@@ -70,7 +70,8 @@ impl Member {
         view.member(&id).map_or_else(|| Self::placeholder(id, state), Self::new)
     }
 
-    /// Creates a member of which only the id and the state are known. Tests can then set other fields.
+    /// Creates a member of which only the id and the state are known. Tests can then set other
+    /// fields.
     pub fn placeholder(id: MemberId, state: State) -> Self {
         Self {
             id,

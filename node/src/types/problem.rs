@@ -13,8 +13,9 @@ use std::{
 };
 use strum::{EnumDiscriminants, IntoStaticStr, VariantArray};
 
-/// A fault that lasts, with its latest details. It begins with [`Event::Problem`](crate::Event::Problem) and ends
-/// with [`Event::Resolved`](crate::Event::Resolved). Displays as a sentence that says what to do.
+/// A fault that lasts, with its latest details. It begins with
+/// [`Event::Problem`](crate::Event::Problem) and ends with
+/// [`Event::Resolved`](crate::Event::Resolved). Displays as a sentence that says what to do.
 ///
 /// A problem with another member also ends, without an event, when the member ceases to be live.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, EnumDiscriminants)]
@@ -37,11 +38,11 @@ pub enum Problem {
         /// ahead.
         behind_ms: i64,
     },
-    /// Peers refuse this member's connections, and claim to be linked to it already. If they are right,
-    /// another process has the same identity.
+    /// Peers refuse this member's connections, and claim to be linked to it already. If they are
+    /// right, another process has the same identity.
     ///
-    /// Ends like [`Problem::NoLink`]. For a member that has not joined, it ends with the first link, or 25 s after
-    /// the last refusal.
+    /// Ends like [`Problem::NoLink`]. For a member that has not joined, it ends with the first
+    /// link, or 25 s after the last refusal.
     DuplicateIdentity {
         /// Number of peers that make the claim.
         peers: u32,
@@ -57,8 +58,8 @@ pub enum Problem {
         /// Whether the packet was too large for the route, although QUIC needs its size.
         is_too_large: bool,
     },
-    /// The local member's event loop has been late, or short of CPU time, for five seconds. Repeated
-    /// every minute while that lasts.
+    /// The local member's event loop has been late, or short of CPU time, for five seconds.
+    /// Repeated every minute while that lasts.
     ///
     /// Ends when the member's timers run at full speed.
     Overloaded {
@@ -66,8 +67,9 @@ pub enum Problem {
         /// longer for its peers, and so detects crashes later.
         slowdown: u32,
     },
-    /// The responses of at least two peers keep taking much longer than they used to, as they do behind a full link
-    /// with a deep queue. The member sends less meanwhile, and takes four times as long to detect a crash.
+    /// The responses of at least two peers keep taking much longer than they used to, as they do
+    /// behind a full link with a deep queue. The member sends less meanwhile, and takes four times
+    /// as long to detect a crash.
     ///
     /// Ends once no responses have been late for a while, which is 10 s by default.
     Congested {
@@ -81,12 +83,13 @@ pub enum Problem {
         /// The error.
         reason: String,
     },
-    /// The application's runtime has been unable to start a handler for five seconds. The member stays live, and
-    /// keeps its keys.
+    /// The application's runtime has been unable to start a handler for five seconds. The member
+    /// stays live, and keeps its keys.
     ///
     /// Ends when the runtime starts a task again.
     RuntimeBlocked,
-    /// The paths from this member to all monitored members lose most packets, so it has set its draining flag.
+    /// The paths from this member to all monitored members lose most packets, so it has set its
+    /// draining flag.
     ///
     /// Ends when one of these members has answered 14 probes in a row, which takes 6 s by default.
     SelfDrained,
@@ -111,7 +114,8 @@ pub enum Problem {
     NoLink {
         /// The member.
         member: Member,
-        /// The reason that the last dial failed. A timeout suggests an MTU that is too small for QUIC.
+        /// The reason that the last dial failed. A timeout suggests an MTU that is too small for
+        /// QUIC.
         reason: LinkError,
     },
     /// A live member does not answer this member's probes directly, but only through a relay, which
@@ -137,7 +141,8 @@ pub enum Problem {
         /// One such topic.
         topic: String,
     },
-    /// Most of the requests that this member has received on a topic have timed out or been cancelled for ten seconds.
+    /// Most of the requests that this member has received on a topic have timed out or been
+    /// cancelled for ten seconds.
     ///
     /// Ends like [`Problem::OutgoingTimeouts`].
     IncomingTimeouts {
@@ -149,12 +154,13 @@ pub enum Problem {
     ///
     /// Ends when the member is ready, or has joined and has a link.
     SeedsUnreachable {
-        /// The configured seeds and the CA's contacts. A name that does not resolve is followed by its error.
+        /// The configured seeds and the CA's contacts. A name that does not resolve is followed by
+        /// its error.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         seeds: Vec<String>,
     },
-    /// Check-ins with the CA fail. The member keeps running, but cannot renew its certificate, and learns
-    /// of revocations only from its peers.
+    /// Check-ins with the CA fail. The member keeps running, but cannot renew its certificate, and
+    /// learns of revocations only from its peers.
     ///
     /// Ends with the CA's next response.
     CaUnreachable {
@@ -171,12 +177,13 @@ pub enum Problem {
     /// The CA's clock differs from the local one by more than the cluster's max clock skew, and the
     /// peers have not found the local clock wrong.
     ///
-    /// Ends with the first check-in at which the clocks agree, or when [`Problem::ClockWrong`] begins.
+    /// Ends with the first check-in at which the clocks agree, or when [`Problem::ClockWrong`]
+    /// begins.
     CaClockWrong {
         /// Milliseconds by which the CA's clock is ahead; negative if it is behind.
         ahead_ms: i64,
-        /// Whether this member has a link to a peer, which would have disputed its clock. Otherwise either clock
-        /// may be the wrong one.
+        /// Whether this member has a link to a peer, which would have disputed its clock. Otherwise
+        /// either clock may be the wrong one.
         has_peers: bool,
     },
     /// An attempt to renew the certificate has failed. The member keeps retrying.
@@ -190,7 +197,8 @@ pub enum Problem {
     },
     /// The CA's probe of this member's advertised address was not answered.
     ///
-    /// Ends when the CA's probe is answered, or when the first probe of a peer arrives at these addresses.
+    /// Ends when the CA's probe is answered, or when the first probe of a peer arrives at these
+    /// addresses.
     AddressUnreachable {
         /// The advertised addresses.
         addrs: Vec<SocketAddr>,
@@ -199,7 +207,8 @@ pub enum Problem {
         /// Whether the CA has reached these addresses before, so that they are probably right.
         was_reachable: bool,
     },
-    /// For eight audit periods (80 s by default), peers have used only the links that this member has opened.
+    /// For eight audit periods (80 s by default), peers have used only the links that this member
+    /// has opened.
     ///
     /// Ends when a peer reaches an advertised address, or no peer is left.
     AddressUnused {
@@ -420,7 +429,8 @@ impl ProblemKind {
         self.into()
     }
 
-    /// Describes the end of the problem. If it concerns a member, the text follows that member's name.
+    /// Describes the end of the problem. If it concerns a member, the text follows that member's
+    /// name.
     pub(super) fn resolution(self) -> &'static str {
         match self {
             Self::ClockWrong => "the peers no longer report this machine's clock as wrong",
@@ -449,14 +459,15 @@ impl ProblemKind {
     }
 }
 
-/// A full link with a short queue delays packets too little to count as congested, and only shows as loss.
+/// A full link with a short queue delays packets too little to count as congested, and only shows
+/// as loss.
 const FULL_LINK_ADVICE: &str = "if a link is merely full, widen it or use the preset `wan`";
 
 /// QUIC needs 1,200 bytes of UDP payload, to which IPv6 and UDP add 48.
 pub(super) const MTU_ADVICE: &str = "check that the MTU is at least 1,248 bytes on the whole path";
 
-/// Returns the reason for failed dials to a member that answers probes. Only silence suggests that large packets
-/// are lost.
+/// Returns the reason for failed dials to a member that answers probes. Only silence suggests that
+/// large packets are lost.
 pub(super) fn explain_dial_error(error: LinkError) -> String {
     if error == LinkError::TimedOut {
         format!("{MTU_ADVICE}; {FULL_LINK_ADVICE}")

@@ -21,8 +21,8 @@ use std::{collections::BTreeMap, time::Duration};
 const CLEAR_PERCENT: u32 = 10;
 /// Failed dials that show that connections are blocked. A single one may have raced with a restart.
 const BLOCKED_DIALS: u32 = 2;
-/// Time for which a peer's refusal of a newcomer counts, before the slowdown. It exceeds the longest backoff between
-/// dials to a contact.
+/// Time for which a peer's refusal of a newcomer counts, before the slowdown. It exceeds the
+/// longest backoff between dials to a contact.
 const REFUSAL_LIFETIME: Duration = Duration::from_secs(25);
 
 /// A problem that has not ended.
@@ -44,13 +44,14 @@ struct Refusals {
 
 /// The open problems of one member. There is at most one of each kind per known member.
 ///
-/// A [`Node`](crate::Node) maintains [its own](crate::Node::problems). An event loop around the bare core
-/// can pass each [`Event::Problem`] to [`Problems::record`], and call [`Problems::review`] about once a second.
+/// A [`Node`](crate::Node) maintains [its own](crate::Node::problems). An event loop around the
+/// bare core can pass each [`Event::Problem`] to [`Problems::record`], and call
+/// [`Problems::review`] about once a second.
 #[derive(Clone, Debug, Default)]
 pub struct Problems {
     open: BTreeMap<(ProblemKind, Option<MemberId>), OpenProblem>,
-    /// The peers that refuse this member while it is joining. The view has no record of these dials, because a
-    /// newcomer dials its contacts by address.
+    /// The peers that refuse this member while it is joining. The view has no record of these
+    /// dials, because a newcomer dials its contacts by address.
     refusals: BTreeMap<MemberId, Refusals>,
 }
 
@@ -79,7 +80,8 @@ impl Problems {
         self.open.insert(key, OpenProblem { problem: problem.clone(), since }).is_none()
     }
 
-    /// Ends a problem that concerns no member. Returns the event that says so, if the problem was open.
+    /// Ends a problem that concerns no member. Returns the event that says so, if the problem was
+    /// open.
     pub fn resolve(&mut self, problem: ProblemKind) -> Option<Event> {
         self.open.remove(&(problem, None))?;
         Some(Event::Resolved { problem, member: None })
@@ -97,8 +99,8 @@ impl Problems {
         self.refusals.iter().max_by_key(|(_, refusals)| refusals.latest).map(|(peer, _)| *peer)
     }
 
-    /// Finds the problems that the view shows to have begun or ended, and returns their events. Takes time
-    /// in proportion to the monitored members and the open problems.
+    /// Finds the problems that the view shows to have begun or ended, and returns their events.
+    /// Takes time in proportion to the monitored members and the open problems.
     pub fn review(&mut self, view: &View<'_>, now: Mono) -> Vec<Event> {
         let lifetime = REFUSAL_LIFETIME * view.params().slowdown;
         self.refusals.retain(|_, refusals| !view.joined() && now.since(refusals.latest) < lifetime);
@@ -133,7 +135,8 @@ impl Problems {
         events
     }
 
-    /// Returns the problem if two peers refuse this member as a duplicate. One is enough if at most one peer is live.
+    /// Returns the problem if two peers refuse this member as a duplicate. One is enough if at most
+    /// one peer is live.
     fn find_duplicate(&self, view: &View<'_>) -> Option<Problem> {
         let peers = if view.joined() {
             view.blocked().filter(|id| claims_duplicate(&view.reachability(id))).count()
@@ -180,7 +183,8 @@ fn pings_of_live_members(view: &View<'_>) -> Vec<(MemberId, RecentPings)> {
     view.monitored().filter(|peer| is_live(&peer.id)).map(|peer| (peer.id, peer.recent)).collect()
 }
 
-/// Returns the live members to which connections fail. Those that stay accused are no longer monitored.
+/// Returns the live members to which connections fail. Those that stay accused are no longer
+/// monitored.
 fn find_blocked(view: &View<'_>, is_duplicate: bool) -> Vec<Problem> {
     let blocked = view.blocked().filter(|id| is_unexplained(&view.reachability(id), is_duplicate));
     let members = blocked.map(|id| Member::in_view(id, view, State::Expired));
@@ -197,7 +201,8 @@ fn claims_duplicate(reachability: &Reachability) -> bool {
     is_blocked(reachability) && reachability.dial_error == Some(LinkError::Duplicate)
 }
 
-/// Returns `true` if connections to a member fail, and the local member's identity does not explain that.
+/// Returns `true` if connections to a member fail, and the local member's identity does not explain
+/// that.
 fn is_unexplained(reachability: &Reachability, is_duplicate: bool) -> bool {
     is_blocked(reachability) && !(is_duplicate && claims_duplicate(reachability))
 }
@@ -207,8 +212,8 @@ pub(super) fn dial_error(reachability: &Reachability) -> LinkError {
     reachability.dial_error.unwrap_or(LinkError::TimedOut)
 }
 
-/// Returns `true` if the pings show that the loss has ended. The window may be short, because the pings are
-/// forgotten whenever a member is not monitored.
+/// Returns `true` if the pings show that the loss has ended. The window may be short, because the
+/// pings are forgotten whenever a member is not monitored.
 fn is_clear(pings: &RecentPings) -> bool {
     !pings.is_lossy() && pings.loss_percent().is_some_and(|percent| percent <= CLEAR_PERCENT)
 }

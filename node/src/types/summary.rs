@@ -1,4 +1,5 @@
-//! Explains one member's state in words. `ifrit explain`, recordings and the simulator all use this.
+//! Explains one member's state in words. `ifrit explain`, recordings and the simulator all use
+//! this.
 
 use super::{
     problem::{MTU_ADVICE, explain_dial_error},
@@ -21,8 +22,8 @@ const ACCUSERS_MAX: usize = 8;
 /// Number of rebutted accusations from a single member that no longer looks like bad luck.
 const REPEATED_ACCUSATIONS: usize = 3;
 
-/// Why a member is in its state, according to one observer. Displays as the conclusion, followed by one
-/// indented line per finding.
+/// Why a member is in its state, according to one observer. Displays as the conclusion, followed by
+/// one indented line per finding.
 ///
 /// ```text
 /// web-3 has been down for 12.0 s: it answered none of web-1's probes after an accusation by web-2
@@ -210,8 +211,8 @@ impl Writer<'_> {
         })
     }
 
-    /// Returns the member that has accused this one far more often than all others together, and was
-    /// refuted each time.
+    /// Returns the member that has accused this one far more often than all others together, and
+    /// was refuted each time.
     fn lone_accuser(&self, member: &MemberView) -> Option<MemberId> {
         let counts = self.past.accusers.iter().map(|(id, accuser)| (accuser.epochs.len(), *id));
         let total: usize = counts.clone().map(|(count, _)| count).sum();

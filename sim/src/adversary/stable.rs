@@ -1,5 +1,5 @@
-//! The strategies that users may rely on. The others follow the protocol's internals, and may change
-//! in any version.
+//! The strategies that users may rely on. The others follow the protocol's internals, and may
+//! change in any version.
 
 /// A strategy whose name and parameters are covered by `docs/reference/compatibility.md`.
 #[derive(Debug)]

@@ -1,10 +1,11 @@
-//! Completeness (R36, R15): a crashed member is down in every correct view within the audit bound, and is reported
-//! up again only if it appears to have just started (R13).
+//! Completeness (R36, R15): a crashed member is down in every correct view within the audit bound,
+//! and is reported up again only if it appears to have just started (R13).
 //!
-//! This assumes that the member's key is secret and that the observer is running. It must hold regardless of rings,
-//! masks, leases, gossip, other members' clocks and the number of attackers.
+//! This assumes that the member's key is secret and that the observer is running. It must hold
+//! regardless of rings, masks, leases, gossip, other members' clocks and the number of attackers.
 //!
-//! The check is skipped if the scenario disables audits, or if the observer has paused within the bound.
+//! The check is skipped if the scenario disables audits, or if the observer has paused within the
+//! bound.
 
 use super::{Findings, Invariant, overdue::Overdue};
 use crate::world::{Observation, snapshot::WorldSnapshot};

@@ -1,6 +1,7 @@
-//! The speed of the rings (R36): a crashed member is down in every correct view within the detection bound, and
-//! does not reappear (R1, R6). This assumes that on some enabled ring, its closest predecessor that cannot be
-//! skipped is correct, and that throughout the bound this monitor and the observer were running and could
+//! The speed of the rings (R36): a crashed member is down in every correct view within the
+//! detection bound, and does not reappear (R1, R6). This assumes that on some enabled ring, its
+//! closest predecessor that cannot be skipped is correct, and that throughout the bound this
+//! monitor and the observer were running and could
 //! [talk](crate::world::ConditionHistory::could_talk).
 //!
 //! Without such a monitor, only the [audit bound](super::audit_bound) applies.
@@ -35,8 +36,8 @@ impl Invariant for CrashDetected {
         };
         let is_overdue = |observer, subject: usize, live_for| {
             let since = snapshot.now() - bound(subject);
-            // A generation that begins and ends between two checks is not seen, but its crash starts the bound
-            // again.
+            // A generation that begins and ends between two checks is not seen, but its crash
+            // starts the bound again.
             live_for > bound(subject)
                 && truth.facts[subject].crashed.is_none_or(|crashed| crashed < since)
                 && truth.is_awake(observer, since)

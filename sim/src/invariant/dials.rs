@@ -1,5 +1,6 @@
-//! A member starts a dial round to each peer at most once every 5 s (R24), apart from dials to seeds, so a
-//! Byzantine note cannot direct a flood of packets at one member. Checked every ten seconds.
+//! A member starts a dial round to each peer at most once every 5 s (R24), apart from dials to
+//! seeds, so a Byzantine note cannot direct a flood of packets at one member. Checked every ten
+//! seconds.
 
 use super::{Findings, Invariant};
 use crate::world::snapshot::WorldSnapshot;
@@ -30,7 +31,8 @@ impl Invariant for Dials {
             let before = self.totals.insert(*pair, *total).unwrap_or(0);
             let dials = total - before;
 
-            // A dial round has one dial per address. An attacker may have had more addresses than it has now.
+            // A dial round has one dial per address. An attacker may have had more addresses than
+            // it has now.
             let addrs = match snapshot.truth.facts[to].correct {
                 true => snapshot.world.advertised_addrs(to).len(),
                 false => ADDRS_MAX,

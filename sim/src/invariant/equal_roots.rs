@@ -36,8 +36,8 @@ fn revocation_lists(view: &View<'_>) -> Vec<Hash> {
     view.revocations().lists().map(|list| *list.hash()).collect()
 }
 
-/// Per-member data covered by a digest: certificate, note and valid accusations. While a member is joining,
-/// its digest covers the parked accusations too (R9).
+/// Per-member data covered by a digest: certificate, note and valid accusations. While a member is
+/// joining, its digest covers the parked accusations too (R9).
 #[derive(Debug, PartialEq)]
 struct Record<'a> {
     certificate: Option<&'a [u8]>,

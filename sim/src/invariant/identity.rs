@@ -1,10 +1,12 @@
-//! The invariants of runs with the real CA. Their model is the [ledger](crate::world::snapshot::ledger): a command
-//! that has succeeded must take effect, unless docs/guide/ca.md says that a restore may lose it.
+//! The invariants of runs with the real CA. Their model is the
+//! [ledger](crate::world::snapshot::ledger): a command that has succeeded must take effect, unless
+//! docs/guide/ca.md says that a restore may lose it.
 //!
 //! They check all pairs every second, because such runs have few members.
 //!
-//! Most of them wait until the run has been calm for a while, with no fault or command. After a restore, the calm
-//! begins 30 s later, because the CA waits that long for the records that its backup lacks.
+//! Most of them wait until the run has been calm for a while, with no fault or command. After a
+//! restore, the calm begins 30 s later, because the CA waits that long for the records that its
+//! backup lacks.
 
 use super::{Findings, Invariant};
 use crate::world::{
@@ -275,7 +277,8 @@ impl Invariant for ProblemsEnd {
 struct StillOperable {
     /// Number of refusals that have been judged.
     judged: usize,
-    /// The members whose certificate was not on their disk a second ago. The write may have been in progress.
+    /// The members whose certificate was not on their disk a second ago. The write may have been in
+    /// progress.
     unsaved: BTreeSet<usize>,
 }
 

@@ -1,17 +1,18 @@
 //! Isolation: what the library promises to applications under [load](Workload).
 //!
-//! - A call to a healthy, live member does not fail, except by its timeout. Neither does a call to the owner of a
-//!   key, while members leave and restart. A request may be shed only while the scenario overloads or stalls its
-//!   topic, and for [`SHEDDING_TIMEOUTS`] afterwards. Even then, one of its sender's calls must have waited in vain.
+//! - A call to a healthy, live member does not fail, except by its timeout. Neither does a call to
+//!   the owner of a key, while members leave and restart. A request may be shed only while the
+//!   scenario overloads or stalls its topic, and for [`SHEDDING_TIMEOUTS`] afterwards. Even then,
+//!   one of its sender's calls must have waited in vain.
 //! - A small request takes at most [`ROUND_TRIPS`] round trips, if its handler is free.
 //! - No call starves: it gets a fair share of its link.
 //! - With cooperating handlers, `leave` succeeds in about one gossip time.
 //!
-//! Hosts and network must be healthy, but members may start, stop and pause. The bounds on time also need a constant
-//! latency and no loss, because congestion control otherwise limits the rate.
+//! Hosts and network must be healthy, but members may start, stop and pause. The bounds on time
+//! also need a constant latency and no loss, because congestion control otherwise limits the rate.
 //!
-//! Up to 5 % loss counts as healthy, but an attacker does not. A call is exempt if its recipient has crashed, or if
-//! either end has recently paused.
+//! Up to 5 % loss counts as healthy, but an attacker does not. A call is exempt if its recipient
+//! has crashed, or if either end has recently paused.
 
 use super::{Findings, Invariant, recovery};
 use crate::{
@@ -29,12 +30,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Size up to which a request and its response are small.
 const SMALL: usize = 8 * 1024;
-/// A small request may wait a round trip for stream credit, and two in each direction for the send window.
+/// A small request may wait a round trip for stream credit, and two in each direction for the send
+/// window.
 const ROUND_TRIPS: u32 = 6;
 /// Time to open a link past a silent address, or for a keep-alive on a link that has been idle
 /// (R24, R35).
 const DIAL: Duration = Duration::from_secs(1);
-/// Bytes that a link carries per round trip: a quarter of its send window, which allows for slow start.
+/// Bytes that a link carries per round trip: a quarter of its send window, which allows for slow
+/// start.
 const BYTES_PER_ROUND_TRIP: usize = 64 * 1024;
 /// Bytes of messages that a sender may have in flight to one recipient (R34).
 const MESSAGE_BYTES_PER_ROUND_TRIP: u64 = 128 * 1024;
@@ -44,7 +47,8 @@ const CALL_OVERHEAD: usize = 256;
 const HEADER: usize = 16;
 /// Bytes, and number, of one sender's calls that a recipient handles at once, at least.
 const HANDLED_AT_ONCE: (usize, usize) = (4 * 1024 * 1024, 512);
-/// Number of timeouts after the start of an overload's last call, during which requests may be shed.
+/// Number of timeouts after the start of an overload's last call, during which requests may be
+/// shed.
 const SHEDDING_TIMEOUTS: u32 = 8;
 /// Time beyond the gossip time in which an idle member leaves.
 const LEAVE_MARGIN: Duration = Duration::from_millis(100);
@@ -59,7 +63,8 @@ pub(super) struct Isolation {
     /// For each sender and recipient, the beginning and end of the latest streak of successful
     /// calls.
     in_use: BTreeMap<(usize, usize), (Mono, Mono)>,
-    /// For each sender, recipient and topic, the time until which a call that has failed late can get others shed.
+    /// For each sender, recipient and topic, the time until which a call that has failed late can
+    /// get others shed.
     failed_late: BTreeMap<(usize, usize, u8), Mono>,
     /// Flows already reported, so that each is reported only once.
     reported: BTreeSet<usize>,
@@ -169,7 +174,8 @@ fn ends<'a>(snapshot: &WorldSnapshot<'a>, call: &Call) -> (&'a Flow, usize) {
     (flow, call.to.map_or(flow.from, |(id, _)| snapshot.world.index(&id)))
 }
 
-/// Returns `true` if a request or its response was shed, and the scenario has recently overloaded its queue.
+/// Returns `true` if a request or its response was shed, and the scenario has recently overloaded
+/// its queue.
 fn is_shed(snapshot: &WorldSnapshot<'_>, flow: &Flow, to: usize, call: &Call) -> bool {
     let shares_queue = |other: &&Flow| {
         let shares_link = other.from == flow.from;
@@ -202,8 +208,8 @@ fn is_shed(snapshot: &WorldSnapshot<'_>, flow: &Flow, to: usize, call: &Call) ->
         && rivals.any(|rival| is_recent(rival) && may_wait_in_vain(snapshot, rival, to, call.began))
 }
 
-/// Returns `true` if the scenario's own figures allow a request of `flow` that begins `at` to fail after it has waited in
-/// a queue.
+/// Returns `true` if the scenario's own figures allow a request of `flow` that begins `at` to fail
+/// after it has waited in a queue.
 pub(super) fn may_wait_in_vain(
     snapshot: &WorldSnapshot<'_>,
     flow: &Flow,
@@ -230,7 +236,8 @@ pub(super) fn may_wait_in_vain(
     }
 }
 
-/// Returns `true` if the sender was running, the recipient was live and did not crash, and neither paused.
+/// Returns `true` if the sender was running, the recipient was live and did not crash, and neither
+/// paused.
 fn is_covered(snapshot: &WorldSnapshot<'_>, flow: &Flow, call: &Call) -> bool {
     let facts = &snapshot.truth.facts;
     let is_present = |member: usize| {
@@ -251,12 +258,14 @@ fn is_covered(snapshot: &WorldSnapshot<'_>, flow: &Flow, call: &Call) -> bool {
     }
 }
 
-/// Returns `true` if `member` has crashed since `at`, or so shortly before that it may still be seen as live.
+/// Returns `true` if `member` has crashed since `at`, or so shortly before that it may still be
+/// seen as live.
 fn has_crashed(snapshot: &WorldSnapshot<'_>, member: usize, at: Mono) -> bool {
     snapshot.truth.facts[member].last_crash.is_some_and(|crash| at <= crash + snapshot.bound())
 }
 
-/// Returns `true` if `member` has paused since `at`, or so shortly before that it may not have caught up.
+/// Returns `true` if `member` has paused since `at`, or so shortly before that it may not have
+/// caught up.
 fn has_paused(snapshot: &WorldSnapshot<'_>, member: usize, at: Mono) -> bool {
     let until = snapshot.truth.facts[member].paused_until;
     until != Mono::ORIGIN && at <= until + recovery::BOUND
@@ -271,7 +280,8 @@ fn check_departure(snapshot: &WorldSnapshot<'_>, departure: &Departure, findings
         return;
     }
 
-    // The departure waits for the member's queued messages, and for the slowest call of which the member is an end.
+    // The departure waits for the member's queued messages, and for the slowest call of which the
+    // member is an end.
     let mut bound =
         round_trip(snapshot).map(|rtt| snapshot.params.gossip_time + LEAVE_MARGIN + rtt * 2);
     let mut slowest =
@@ -312,7 +322,8 @@ fn messages_confirmed(snapshot: &WorldSnapshot<'_>, member: usize) -> Option<Mon
     ends.into_values().max()
 }
 
-/// Returns the time for which the handler of a stream has nothing to do, and does not delay a departure.
+/// Returns the time for which the handler of a stream has nothing to do, and does not delay a
+/// departure.
 fn idle_time(load: &Workload) -> Duration {
     if load.response_bytes <= SMALL { load.unread } else { Duration::ZERO }
 }
@@ -331,7 +342,8 @@ fn longest_round_trip(snapshot: &WorldSnapshot<'_>) -> Duration {
     (snapshot.world.net.conditions.latency.maximum() + TICK) * 2
 }
 
-/// Returns the longest time that a call of `flow` needs on an existing link if it begins `at`, if there is a bound.
+/// Returns the longest time that a call of `flow` needs on an existing link if it begins `at`, if
+/// there is a bound.
 fn call_time(snapshot: &WorldSnapshot<'_>, flow: &Flow, to: usize, at: Mono) -> Option<Duration> {
     let round_trip = round_trip(snapshot).filter(|_| flow.load.call != CallKind::Broadcast)?;
     ideal_call_time(snapshot, flow, to, at, round_trip)
@@ -389,13 +401,15 @@ fn service_time(
     // Each other flow, and the link's messages, may take the same share.
     let shares = flows.iter().filter(on_link).count() + 1;
     let transfer = shares * bytes / BYTES_PER_ROUND_TRIP;
-    // Stream credit doubles with each round trip, and a stream takes two more to open and to finish.
+    // Stream credit doubles with each round trip, and a stream takes two more to open and to
+    // finish.
     let ramp_up = calls.ilog2() + if is_small(load) { 0 } else { 2 * ROUND_TRIPS };
 
     Some(handling + round_trip * (ROUND_TRIPS + ramp_up + transfer as u32))
 }
 
-/// Returns the longest time that a call waits for a handler with a concurrency limit, if there is a bound.
+/// Returns the longest time that a call waits for a handler with a concurrency limit, if there is a
+/// bound.
 fn wait_for_permit(
     snapshot: &WorldSnapshot<'_>,
     Flow { load, .. }: &Flow,

@@ -1,16 +1,18 @@
-//! A member that starts obtains a correct view in bounded time, whatever attackers do (R9, R13). Given one correct
-//! contact that has joined and that it can [talk](crate::world::ConditionHistory::could_talk) to:
+//! A member that starts obtains a correct view in bounded time, whatever attackers do (R9, R13).
+//! Given one correct contact that has joined and that it can
+//! [talk](crate::world::ConditionHistory::could_talk) to:
 //!
 //! - it syncs within the detection bound;
 //! - 5 s later, it sees every correct member as live that was live for the contact and that it can
 //!   talk to. It sees no crashed member as live that was down for the contact.
 //!
-//! A fault such as a partition can make the newcomer report a running member down. That member's return (R14) is
-//! not part of the join, and may wait up to 5 s for a reprobe. `stays-listed` bounds it instead, and so does
-//! `recovery` where it applies.
+//! A fault such as a partition can make the newcomer report a running member down. That member's
+//! return (R14) is not part of the join, and may wait up to 5 s for a reprobe. `stays-listed`
+//! bounds it instead, and so does `recovery` where it applies.
 //!
-//! If the scenario limits CPU time or causes congestion, both bounds grow with the slowdown (R25). Without packets,
-//! a liveness check needs a dial, which may have to wait a second after a dial to an old address (R24).
+//! If the scenario limits CPU time or causes congestion, both bounds grow with the slowdown (R25).
+//! Without packets, a liveness check needs a dial, which may have to wait a second after a dial to
+//! an old address (R24).
 //!
 //! A member has synced once it has a note for the current generation of every correct member that
 //! is live for the contact. At most [`NEWCOMERS_MAX`] members are followed at a time.
@@ -47,7 +49,8 @@ pub(super) struct Join {
 #[derive(Debug, Default)]
 struct Newcomer {
     synced: Option<Synced>,
-    /// The members that are down after an excused removal by the newcomer, with the time of that removal.
+    /// The members that are down after an excused removal by the newcomer, with the time of that
+    /// removal.
     removed: BTreeMap<usize, Mono>,
 }
 
@@ -178,7 +181,8 @@ impl Synced {
         let links = world.linked(newcomer);
         let has_joined = facts[newcomer].joined.is_some();
         let is_known = |member: &usize| {
-            // A member that has lost its disk stays below its earlier epochs if nobody remembers them.
+            // A member that has lost its disk stays below its earlier epochs if nobody remembers
+            // them.
             let latest = snapshot.view(*member).map(|view| view.epoch());
             world.sees(newcomer, *member).is_some_and(|seen| {
                 seen.epoch >= facts[*member].first_epoch || Some(seen.epoch) == latest

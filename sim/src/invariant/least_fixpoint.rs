@@ -1,5 +1,5 @@
-//! A view's state (valid accusations, skippable members and running timers) is the least fixpoint of its
-//! records (R2, R3, R5). Recomputes the fixpoint for four members per second, round-robin.
+//! A view's state (valid accusations, skippable members and running timers) is the least fixpoint
+//! of its records (R2, R3, R5). Recomputes the fixpoint for four members per second, round-robin.
 
 use super::{
     Findings, Invariant,

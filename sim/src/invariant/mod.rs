@@ -57,8 +57,8 @@ use ifrit_core::{Mono, VALUES_MAX, internals::VALUES_CHANGE, view::View};
 
 /// Name of the violation reported when a healthy member fails to detect a crash.
 ///
-/// This is checked at the end of the run. The detection bound must have passed since the crash, since the observer's
-/// join, and since the end of any fault that affected the observer.
+/// This is checked at the end of the run. The detection bound must have passed since the crash,
+/// since the observer's join, and since the end of any fault that affected the observer.
 pub const UNDETECTED: &str = "undetected";
 
 /// A rule that must hold in every run.
@@ -87,7 +87,8 @@ pub trait Invariant: std::fmt::Debug {
     }
 }
 
-/// The protocol's invariants that hold whatever happens to certificates, the root and the members' ids.
+/// The protocol's invariants that hold whatever happens to certificates, the root and the members'
+/// ids.
 const WITH_ANY_IDENTITY: &[&str] = &["false-removal", "bounds", "spin"];
 
 /// Where the members' identities come from.
@@ -101,8 +102,8 @@ pub enum Identities {
     Changing,
 }
 
-/// Returns the invariants of a run. The real CA adds those about certificates, revocations and roles. Most of the
-/// protocol's invariants assume that these do not change.
+/// Returns the invariants of a run. The real CA adds those about certificates, revocations and
+/// roles. Most of the protocol's invariants assume that these do not change.
 pub fn of(identities: Identities) -> Vec<(&'static str, Box<dyn Invariant>)> {
     let mut invariants = all();
     if identities == Identities::Changing {
@@ -116,8 +117,8 @@ pub fn of(identities: Identities) -> Vec<(&'static str, Box<dyn Invariant>)> {
     invariants
 }
 
-/// Returns a new instance of every invariant of the protocol, with its name in the `violations` field of the JSON
-/// output.
+/// Returns a new instance of every invariant of the protocol, with its name in the `violations`
+/// field of the JSON output.
 pub fn all() -> Vec<(&'static str, Box<dyn Invariant>)> {
     vec![
         ("false-removal", Box::<false_removal::FalseRemoval>::default()),
@@ -241,7 +242,8 @@ impl WorldSnapshot<'_> {
         self.params.detection * (1 + lossy) + self.params.gossip_time * 4
     }
 
-    /// Returns the longest time for which the owner's budget can delay a change of its values (R29).
+    /// Returns the longest time for which the owner's budget can delay a change of its values
+    /// (R29).
     fn values_delay_max(&self) -> Duration {
         let attackers = self.world.len() as u64 * u64::from(self.params.byzantine_ppm) / 1_000_000;
         let cost = (VALUES_CHANGE + VALUES_MAX) as u64 * attackers.max(1);

@@ -1,8 +1,8 @@
-//! A call or message between two correct, running members never ends as *lost* (R34, R35). It may fail with an error
-//! that makes a retry safe, or time out.
+//! A call or message between two correct, running members never ends as *lost* (R34, R35). It may
+//! fail with an error that makes a retry safe, or time out.
 //!
-//! This assumes that, for as long as a dead link can go unnoticed, the two have been running and could
-//! [talk](crate::world::ConditionHistory::could_talk), and that no link was severed.
+//! This assumes that, for as long as a dead link can go unnoticed, the two have been running and
+//! could [talk](crate::world::ConditionHistory::could_talk), and that no link was severed.
 
 use super::{Findings, Invariant};
 use crate::world::{CallErrorKind, Observation, snapshot::WorldSnapshot};

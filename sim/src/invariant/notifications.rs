@@ -1,7 +1,8 @@
 //! An application can reconstruct the live view from its notifications. The stats and reports rely
 //! on this. Checks one observer per second, round-robin.
 //!
-//! The simulator's event loops are correct, so no pause, starvation or clock step may get them blamed.
+//! The simulator's event loops are correct, so no pause, starvation or clock step may get them
+//! blamed.
 
 use super::{Findings, Invariant};
 use crate::world::{Observation, snapshot::WorldSnapshot};

@@ -1,5 +1,6 @@
 //! Byzantine members cannot force correct members to send unbounded traffic (R4, R24, R8, R16). See
-//! "Traffic that attackers can provoke" in docs/internals/protocol/guarantees.md for a breakdown of the bound.
+//! "Traffic that attackers can provoke" in docs/internals/protocol/guarantees.md for a breakdown of
+//! the bound.
 //!
 //! Only the bytes that members choose to send are counted, excluding transport headers and
 //! acknowledgements. The check applies to undisturbed runs in which no correct member has more

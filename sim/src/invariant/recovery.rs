@@ -4,12 +4,12 @@
 //! - [`BOUND`] later, all running members are ready, see each other as live, and have each other's
 //!   values. Every other greeting succeeds too.
 //!
-//! The bound is that of the preset `lan` with up to 100 members, valid certificates and no attacker.
-//! Each member must have a way to the others. Members that stay away are left to
+//! The bound is that of the preset `lan` with up to 100 members, valid certificates and no
+//! attacker. Each member must have a way to the others. Members that stay away are left to
 //! [`crash-detected`](super::crash_detected).
 //!
-//! The patience must be at most 2 s. Any packet loss, clock skew, or limit on CPU time or bandwidth counts as a
-//! fault, and so does a certificate that is about to expire.
+//! The patience must be at most 2 s. Any packet loss, clock skew, or limit on CPU time or bandwidth
+//! counts as a fault, and so does a certificate that is about to expire.
 
 use super::{Findings, Invariant, lost::is_connected};
 use crate::world::{Publication, greetings::Greeting, snapshot::WorldSnapshot};

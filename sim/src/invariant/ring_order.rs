@@ -97,8 +97,8 @@ pub(super) fn is_monitor(world: &World, view: &View<'_>, member: usize) -> bool 
     view.note(&world.id(member)).is_some() && !view.is_skippable(&world.id(member))
 }
 
-/// Returns `true` if every member in `between` is skippable in `view`, which makes the accuser the closest
-/// predecessor (R2).
+/// Returns `true` if every member in `between` is skippable in `view`, which makes the accuser the
+/// closest predecessor (R2).
 pub(super) fn is_clear(
     world: &World,
     view: &View<'_>,

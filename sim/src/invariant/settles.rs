@@ -1,13 +1,15 @@
-//! The cluster settles (R36): a [fixed time](crate::world::snapshot::settling::bound) after the scenario has last
-//! stressed it, nothing remains of that stress, even behind a slow link.
+//! The cluster settles (R36): a [fixed time](crate::world::snapshot::settling::bound) after the
+//! scenario has last stressed it, nothing remains of that stress, even behind a slow link.
 //!
-//! - Without a workload, the members send at most [`TRAFFIC_FACTOR`] times as much as before the first stress.
+//! - Without a workload, the members send at most [`TRAFFIC_FACTOR`] times as much as before the
+//!   first stress.
 //! - Each member sees exactly the running members as live.
-//! - No member is slowed down or has drained itself, and every problem that has opened since the first stress has
-//!   closed. Timeouts may be reported for as long as the scenario overloads their topic.
+//! - No member is slowed down or has drained itself, and every problem that has opened since the
+//!   first stress has closed. Timeouts may be reported for as long as the scenario overloads their
+//!   topic.
 //!
-//! This applies to up to 100 members. A link that is not [wide enough](crate::world::snapshot::settling::LinkRule) is a
-//! lasting stress.
+//! This applies to up to 100 members. A link that is not [wide
+//! enough](crate::world::snapshot::settling::LinkRule) is a lasting stress.
 
 use super::{
     Findings, Invariant, isolation::may_wait_in_vain, lost::is_connected, recovery::MEMBERS_MAX,
@@ -22,7 +24,8 @@ use ifrit_node::{Problem, ProblemKind};
 use std::collections::BTreeSet;
 
 const TRAFFIC_FACTOR: f64 = 2.0;
-/// Bytes per second that an idle member sends at most. This is the level before the stress, if less was measured.
+/// Bytes per second that an idle member sends at most. This is the level before the stress, if less
+/// was measured.
 const IDLE_RATE: f64 = 500.0;
 /// Time over which the traffic is averaged. It covers an audit by every member.
 const WINDOW: Duration = Duration::from_secs(10);
@@ -52,7 +55,8 @@ impl Invariant for Settles {
             return;
         }
 
-        // A workload's traffic is not the members' own, and its values may have to wait for their budget.
+        // A workload's traffic is not the members' own, and its values may have to wait for their
+        // budget.
         let is_busy = |until: Mono| snapshot.now() < until + snapshot.values_delay_max();
         if snapshot.truth.busy_until.is_some_and(is_busy) || has_costly_absence(snapshot) {
             self.window = None;
@@ -99,7 +103,8 @@ impl Settles {
         (rate > limit).then(|| format!("members send {rate:.0} B/s, instead of at most {limit:.0}"))
     }
 
-    /// Returns the bytes per member and second in the current measurement, once that has lasted for [`WINDOW`].
+    /// Returns the bytes per member and second in the current measurement, once that has lasted for
+    /// [`WINDOW`].
     fn rate(&mut self, snapshot: &WorldSnapshot<'_>) -> Option<f64> {
         let total = sent(snapshot);
         let (start, at_start) = *self.window.get_or_insert_with(|| (snapshot.now(), total));
@@ -146,7 +151,8 @@ impl Settles {
     }
 }
 
-/// Returns `true` for a report of timeouts during or just after a load whose own figures allow its requests to time out.
+/// Returns `true` for a report of timeouts during or just after a load whose own figures allow its
+/// requests to time out.
 fn is_due_to_load(snapshot: &WorldSnapshot<'_>, member: usize, problem: &Problem) -> bool {
     let (topic, is_outgoing) = match problem {
         Problem::OutgoingTimeouts { topic } => (topic, true),
@@ -169,7 +175,8 @@ fn is_due_to_load(snapshot: &WorldSnapshot<'_>, member: usize, problem: &Problem
     })
 }
 
-/// Returns `true` if a member is absent on a transport without packets, on which looking for it costs handshakes.
+/// Returns `true` if a member is absent on a transport without packets, on which looking for it
+/// costs handshakes.
 fn has_costly_absence(snapshot: &WorldSnapshot<'_>) -> bool {
     let is_absent = |fact: &MemberFacts| fact.started.is_some() && !fact.is_present();
     !snapshot.world.has_packets() && snapshot.truth.facts.iter().any(is_absent)

@@ -1,8 +1,8 @@
 //! A member reports when all of its pings take longer than half the gossip time (R5). Without this
 //! report, there would be no indication of why members go down.
 //!
-//! A member reports congestion only if the scenario has delayed the responses of several members (R25). Crashes,
-//! separate pauses, loss and a single attacker must not slow it down.
+//! A member reports congestion only if the scenario has delayed the responses of several members
+//! (R25). Crashes, separate pauses, loss and a single attacker must not slow it down.
 
 use super::{Findings, Invariant};
 use crate::world::{Observation, snapshot::WorldSnapshot};

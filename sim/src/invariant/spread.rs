@@ -5,8 +5,8 @@
 //!   Otherwise a monitor could stop on an accusation that is not valid elsewhere (R5).
 //! - A valid accusation against a crashed member takes at most one gossip time longer.
 //!
-//! A pause raises a member's slowdown for a few seconds, and both deadlines grow with it (R25). They also grow while
-//! the scenario causes congestion.
+//! A pause raises a member's slowdown for a few seconds, and both deadlines grow with it (R25).
+//! They also grow while the scenario causes congestion.
 //!
 //! Every second, the check samples one member's records about [`SAMPLE`] other members and up to as
 //! many Byzantine members. Once the deadline has passed, it looks for these records in [`SAMPLE`]
@@ -15,8 +15,10 @@
 //! A record must reach an observer from the sampled member only if:
 //!
 //! - neither has paused, and both had joined and could talk one detection bound earlier;
-//! - a chain of correct contacts connects them, and during a partition also a path of ring neighbours;
-//! - the network delays no message for longer than the gossip time, and no link was recently severed;
+//! - a chain of correct contacts connects them, and during a partition also a path of ring
+//!   neighbours;
+//! - the network delays no message for longer than the gossip time, and no link was recently
+//!   severed;
 //! - the record's subject is not revoked, and its certificate and note are not about to expire.
 
 use super::{Findings, Invariant, lost::are_unknown_to_each_other};
@@ -152,7 +154,8 @@ impl Sample {
     }
 }
 
-/// Returns the highest slowdown among the members whose pause has ended within the detection bound, or 1.
+/// Returns the highest slowdown among the members whose pause has ended within the detection bound,
+/// or 1.
 fn slowdown_after_pauses(snapshot: &WorldSnapshot<'_>) -> u32 {
     let now = snapshot.now();
     let has_just_resumed = |member: &usize| {
@@ -166,8 +169,8 @@ fn slowdown_after_pauses(snapshot: &WorldSnapshot<'_>) -> u32 {
         .fold(1, u32::max)
 }
 
-/// Returns `true` if a partition cuts every path of ring neighbours between two members on one side. Their
-/// rings close only once the other side is skippable (R36, condition 2).
+/// Returns `true` if a partition cuts every path of ring neighbours between two members on one
+/// side. Their rings close only once the other side is skippable (R36, condition 2).
 fn is_path_partitioned(snapshot: &WorldSnapshot<'_>, from: usize, to: usize) -> bool {
     let mut edges = Vec::new();
     for member in (0..snapshot.world.len()).filter(|member| snapshot.truth.connected(from, *member))

@@ -1,5 +1,5 @@
-//! A member starts unless it is revoked, or its certificate is not valid on its clock (R18). A member that has not
-//! started would otherwise pass for crashed in all other checks.
+//! A member starts unless it is revoked, or its certificate is not valid on its clock (R18). A
+//! member that has not started would otherwise pass for crashed in all other checks.
 
 use super::{Findings, Invariant};
 use crate::world::snapshot::WorldSnapshot;

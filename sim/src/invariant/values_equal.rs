@@ -9,8 +9,9 @@
 //! - In a run that ends calmly and without attackers, every correct member has the latest values of
 //!   every other.
 //!
-//! The bound per hop applies if the reader and the owner could [talk](crate::world::ConditionHistory::could_talk)
-//! while the set was spreading, and for one detection bound before.
+//! The bound per hop applies if the reader and the owner could
+//! [talk](crate::world::ConditionHistory::could_talk) while the set was spreading, and for one
+//! detection bound before.
 
 use super::{
     Findings, Invariant,
@@ -62,7 +63,8 @@ impl ValuesEqual {
             return;
         }
 
-        // An owner that has lost its disk may continue with lower numbers. Its earlier sets are obsolete (R32).
+        // An owner that has lost its disk may continue with lower numbers. Its earlier sets are
+        // obsolete (R32).
         let signed = self.signed.entry(owner).or_default();
         signed.retain(|(number, _)| *number <= latest);
         if signed.last().is_none_or(|(last, _)| *last < latest) {

@@ -1,10 +1,12 @@
-//! A member that reports a join knows every *veteran*: a correct, running member that had long joined (R9).
+//! A member that reports a join knows every *veteran*: a correct, running member that had long
+//! joined (R9).
 //!
-//! A view is only as complete as its source, so this applies if every possible source is complete. No member may be
-//! Byzantine, or have restarted recently with a view that may be stale. Members that have joined earlier must know the
-//! veteran, and have been able to talk to it.
+//! A view is only as complete as its source, so this applies if every possible source is complete.
+//! No member may be Byzantine, or have restarted recently with a view that may be stale. Members
+//! that have joined earlier must know the veteran, and have been able to talk to it.
 //!
-//! Other newcomers are no excuse while the CA works. Without a CA, they may start a cluster of their own.
+//! Other newcomers are no excuse while the CA works. Without a CA, they may start a cluster of
+//! their own.
 
 use super::{Findings, Invariant, identity};
 use crate::world::{
@@ -89,7 +91,8 @@ impl WholeView {
     }
 }
 
-/// Returns `true` if `member` had joined by `since`, and is known to all that had joined by `started`.
+/// Returns `true` if `member` had joined by `since`, and is known to all that had joined by
+/// `started`.
 fn is_veteran(snapshot: &WorldSnapshot<'_>, member: usize, started: Mono, since: Mono) -> bool {
     let WorldSnapshot { world, truth, .. } = *snapshot;
     let fact = &truth.facts[member];

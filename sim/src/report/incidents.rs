@@ -1,8 +1,9 @@
 //! Says who lost sight of whom, and whose calls failed.
 //!
-//! Each pair of members has its own *spells*: periods in which one saw the other as down, for example. A split of
-//! twelve members has 72. Spells of one kind that begin at about the same time form a wave, and the members of
-//! a wave that have the same observers share a sentence. The split therefore takes two sentences.
+//! Each pair of members has its own *spells*: periods in which one saw the other as down, for
+//! example. A split of twelve members has 72. Spells of one kind that begin at about the same time
+//! form a wave, and the members of a wave that have the same observers share a sentence. The split
+//! therefore takes two sentences.
 
 use super::words::{self, Sentence};
 use crate::{
@@ -151,7 +152,8 @@ fn split(wave: &[Spell]) -> Vec<Vec<&Spell>> {
         observers.entry(spell.member).or_default().insert(spell.observer);
     }
 
-    // Members that also lose sight of each other have the same observers, except that none observes itself.
+    // Members that also lose sight of each other have the same observers, except that none observes
+    // itself.
     let with_itself = |member: usize| &observers[&member] | &BTreeSet::from([member]);
     let mut sharing = BTreeMap::<_, usize>::new();
     for member in observers.keys() {

@@ -1,8 +1,9 @@
 //! Human-readable reports: an HTML page with charts, and a terminal summary.
 //!
-//! A page is a single self-contained file, in which only the replay needs a script. It follows the reader's light
-//! or dark colour scheme, and never conveys information by colour alone. The `maud` templates escape all text from
-//! scenarios and traces. Charts are inline SVG, so one style sheet serves both schemes.
+//! A page is a single self-contained file, in which only the replay needs a script. It follows the
+//! reader's light or dark colour scheme, and never conveys information by colour alone. The `maud`
+//! templates escape all text from scenarios and traces. Charts are inline SVG, so one style sheet
+//! serves both schemes.
 
 mod curves;
 mod incidents;
@@ -98,7 +99,8 @@ pub fn recordings_page(playback: &Playback, start: &str, sources: &[String]) -> 
     document(&title, &body, &scripts)
 }
 
-/// Returns the time at which the replay opens: that of the sentence about the most pairs, preferably of views.
+/// Returns the time at which the replay opens: that of the sentence about the most pairs,
+/// preferably of views.
 fn opening(sentences: &[Sentence]) -> f64 {
     let largest = sentences.iter().max_by_key(|it| (it.topic == "views", it.pairs));
     largest.map_or(0.0, |sentence| sentence.best_s)

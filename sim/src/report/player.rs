@@ -1,4 +1,5 @@
-//! The markup and the data of the replay. `player.js` fills it in, and without scripts it stays hidden.
+//! The markup and the data of the replay. `player.js` fills it in, and without scripts it stays
+//! hidden.
 
 use crate::trace::{Band, playback::Playback};
 use maud::{Markup, PreEscaped, html};
@@ -6,8 +7,8 @@ use serde::Serialize;
 
 const SCRIPT: &str = include_str!("player.js");
 
-/// A symbol: its name in the script and the style sheet, its meaning, and its glyph in a square of 16 units.
-/// The glyphs tell the symbols apart without colour.
+/// A symbol: its name in the script and the style sheet, its meaning, and its glyph in a square of
+/// 16 units. The glyphs tell the symbols apart without colour.
 type Symbol = (&'static str, &'static str, &'static str);
 
 const CROSS: &str = "M5 5l6 6m0-6l-6 6";

@@ -14,7 +14,8 @@ const BOTTOM: f64 = 340.0;
 const KEY: f64 = 20.0;
 /// Ratio of the largest to the smallest value from which an axis is logarithmic.
 const LOGARITHMIC: f64 = 20.0;
-/// Colours after Okabe and Ito, which colour-blind readers can tell apart, each with a dash pattern.
+/// Colours after Okabe and Ito, which colour-blind readers can tell apart, each with a dash
+/// pattern.
 const LINES: [(&str, &str); 6] = [
     ("#0072b2", "none"),
     ("#d55e00", "8 4"),

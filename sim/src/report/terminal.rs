@@ -64,8 +64,8 @@ fn paint(style: Style, text: impl Display) -> String {
     format!("{style}{text}{style:#}")
 }
 
-/// Escapes `text`, and breaks it between words. The first line starts at the column `first`, without
-/// an indent of its own, and the others at `rest`.
+/// Escapes `text`, and breaks it between words. The first line starts at the column `first`,
+/// without an indent of its own, and the others at `rest`.
 fn wrap(text: &str, first: usize, rest: usize) -> String {
     let mut wrapped = String::new();
     let mut column = first;

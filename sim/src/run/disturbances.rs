@@ -195,7 +195,8 @@ impl Disturbances {
             .collect()
     }
 
-    /// Tells the ground truth which members the `cpu` entries have overloaded. A backlog outlasts its entry.
+    /// Tells the ground truth which members the `cpu` entries have overloaded. A backlog outlasts
+    /// its entry.
     pub(super) fn record_starvation(&self, world: &World, truth: &mut GroundTruth) {
         for member in self.throttled.iter().copied() {
             truth.facts[member].overloaded_at = world.overloaded_at(member);
@@ -273,7 +274,8 @@ impl Disturbances {
         (self.latency.maximum() + added) * 2
     }
 
-    /// Returns the most by which a round trip can exceed the shortest one, apart from queues and reordering.
+    /// Returns the most by which a round trip can exceed the shortest one, apart from queues and
+    /// reordering.
     pub(super) fn delay_variation(&self) -> Duration {
         self.longest_round_trip() - self.latency.minimum() * 2
     }

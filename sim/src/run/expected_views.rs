@@ -9,7 +9,8 @@
 //!   be hidden. A member that has left or crashed should not be live. Views are therefore wrong
 //!   from a crash until its detection, which `converged_at` reports.
 //! - **Exempt** members may be in any state. Afterwards they should be live again.
-//! - **Cuts and partitions** change nothing: a running member should be live, even if it is out of reach.
+//! - **Cuts and partitions** change nothing: a running member should be live, even if it is out of
+//!   reach.
 //! - **Revoked** members should not be live, once some member has the revocation list.
 //! - A member with an **expired certificate** is exempt from then on, and should not be live after
 //!   twice the maximum clock skew.
@@ -116,8 +117,8 @@ impl Expected {
         }
     }
 
-    /// Returns the last time at which any view was wrong: `Mono::ORIGIN` if none ever was, or `None` if
-    /// a view is still wrong.
+    /// Returns the last time at which any view was wrong: `Mono::ORIGIN` if none ever was, or
+    /// `None` if a view is still wrong.
     pub(super) fn converged_at(&self) -> Option<Mono> {
         (self.wrong_views == 0).then_some(self.last_wrong)
     }

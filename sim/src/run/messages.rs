@@ -144,7 +144,8 @@ impl MessageLog {
         })
     }
 
-    /// Returns the messages that have failed since the last call because their senders were stopping.
+    /// Returns the messages that have failed since the last call because their senders were
+    /// stopping.
     pub(super) fn take_stopped(&mut self, world: &mut World) -> Vec<Completion> {
         let mut completions = core::mem::take(&mut self.rejected);
         for (from, to, at) in world.loads.stopped_messages.drain(..) {

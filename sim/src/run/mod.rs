@@ -49,8 +49,8 @@ pub trait Listener {
     /// Called when the run starts.
     fn on_start(&mut self, _snapshot: &WorldSnapshot<'_>) {}
 
-    /// Called after a timeline entry is applied, with the affected members of each of its selectors.
-    /// There are no groups if the entry affects the whole cluster.
+    /// Called after a timeline entry is applied, with the affected members of each of its
+    /// selectors. There are no groups if the entry affects the whole cluster.
     fn on_action(
         &mut self,
         _snapshot: &WorldSnapshot<'_>,
@@ -68,8 +68,9 @@ pub trait Listener {
     /// Called every virtual second and at the end of the run, with the expected views.
     fn on_second(&mut self, _snapshot: &WorldSnapshot<'_>, _expected: &Expected) {}
 
-    /// Called with a *witness*: an event that shows why an invariant or expectation may fail. It replaces any
-    /// earlier witness for the same invariant or expectation. An expectation may still be met in the end.
+    /// Called with a *witness*: an event that shows why an invariant or expectation may fail. It
+    /// replaces any earlier witness for the same invariant or expectation. An expectation may still
+    /// be met in the end.
     fn on_witness(&mut self, _snapshot: &WorldSnapshot<'_>, _witness: &Violation) {}
 
     /// Returns the part of the run in which [`on_step`](Self::on_step) should be called, if any.

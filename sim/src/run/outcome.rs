@@ -49,8 +49,8 @@ pub struct Outcome {
     /// [`converged_at_s`](Self::converged_at_s), relative to the end of the last disturbance, or 0
     /// if it was earlier.
     pub converged_after_s: Option<f64>,
-    /// Number of times a correct member reported a correct, running member down. Each removal is either
-    /// [false](Self::false_removals) or [excused](Self::excused_removals).
+    /// Number of times a correct member reported a correct, running member down. Each removal is
+    /// either [false](Self::false_removals) or [excused](Self::excused_removals).
     pub removals: u64,
     /// The removals that violate the guarantee of accuracy.
     pub false_removals: u64,
@@ -80,8 +80,8 @@ pub struct Outcome {
     pub wall_s: f64,
     /// Peak resident set size of the process.
     pub peak_rss_bytes: Option<u64>,
-    /// Hash of everything except the settings, CPU time, wall-clock time and memory. Identical runs have the same
-    /// digest.
+    /// Hash of everything except the settings, CPU time, wall-clock time and memory. Identical runs
+    /// have the same digest.
     pub digest: String,
 }
 
@@ -123,8 +123,8 @@ pub enum Verdict {
 pub struct Violation {
     /// Name of the invariant or expectation.
     pub invariant: String,
-    /// Time at which the violation was observed. For an expectation, this is the time of the event that shows the
-    /// failure, or the end of the run if there is no such event.
+    /// Time at which the violation was observed. For an expectation, this is the time of the event
+    /// that shows the failure, or the end of the run if there is no such event.
     pub at_s: f64,
     /// The affected member, if any.
     pub member: Option<usize>,
@@ -251,9 +251,9 @@ pub struct TrafficStats {
     pub bytes_per_member_per_s: Rates,
     /// The mean send rate, by kind of traffic. Kinds without traffic are omitted.
     ///
-    /// The kinds are those of [`ifrit_core::view::Traffic`], plus `transport` for headers, handshakes,
-    /// acknowledgements and retransmissions. They include bytes that a closed link or a saturated uplink has
-    /// discarded, so their sum may exceed the mean rate.
+    /// The kinds are those of [`ifrit_core::view::Traffic`], plus `transport` for headers,
+    /// handshakes, acknowledgements and retransmissions. They include bytes that a closed link or a
+    /// saturated uplink has discarded, so their sum may exceed the mean rate.
     pub by_kind: BTreeMap<String, f64>,
 }
 

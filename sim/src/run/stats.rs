@@ -224,8 +224,8 @@ impl Stats {
         }
     }
 
-    /// Records that `observer` no longer sees `member` as live. Returns the delay if it has thereby detected a
-    /// crash.
+    /// Records that `observer` no longer sees `member` as live. Returns the delay if it has thereby
+    /// detected a crash.
     pub(super) fn record_detection(
         &mut self,
         observer: usize,

@@ -226,7 +226,8 @@ impl<'a> Witnesses<'a> {
         self.offer("converged_within", now, finding);
     }
 
-    /// Records that a message of a `send` entry has failed. The first of the gravest kind is the witness.
+    /// Records that a message of a `send` entry has failed. The first of the gravest kind is the
+    /// witness.
     pub(super) fn on_message_fault(
         &mut self,
         now: Mono,

@@ -272,8 +272,8 @@ pub enum ScenarioAction {
     Ca(CaAction),
     /// Acts on the disks of members. Requires the real CA.
     Disk(DiskAction),
-    /// Cuts the power of all members and the real CA for this long. Only the wall clocks advance, so the outage
-    /// takes no virtual time. Afterwards, only the CA starts again by itself.
+    /// Cuts the power of all members and the real CA for this long. Only the wall clocks advance,
+    /// so the outage takes no virtual time. Afterwards, only the CA starts again by itself.
     Sleep(#[serde(with = "value::duration")] Duration),
 }
 
@@ -433,8 +433,8 @@ impl ScenarioAction {
         )
     }
 
-    /// Returns `true` if the action concerns hosts rather than processes, so that it can name a member that
-    /// has yet to join.
+    /// Returns `true` if the action concerns hosts rather than processes, so that it can name a
+    /// member that has yet to join.
     pub(crate) fn applies_to_hosts(&self) -> bool {
         self.paths().is_some()
             || matches!(

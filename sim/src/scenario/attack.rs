@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 
 /// The strategy of Byzantine members that follow the `attack` entries of the timeline.
 ///
-/// The core of such an attacker pings and gossips as usual. However, it sends no records about Byzantine members,
-/// forwards no accusations, and receives no records about itself.
+/// The core of such an attacker pings and gossips as usual. However, it sends no records about
+/// Byzantine members, forwards no accusations, and receives no records about itself.
 ///
-/// Each attacker starts with a link to every correct member. Among themselves, correct members start with links
-/// only to their ring neighbours.
+/// Each attacker starts with a link to every correct member. Among themselves, correct members
+/// start with links only to their ring neighbours.
 pub const SCRIPTED: &str = "scripted";
 
 /// What a scripted attacker does to the recipients of a step.
@@ -34,8 +34,8 @@ pub enum Act {
     },
     /// Signs and sends accusations.
     Accuse(Vec<Accused>),
-    /// Replays the note with this index. Index 0 is the latest note that an attacker has signed. The highest
-    /// indices are the notes with which all members started.
+    /// Replays the note with this index. Index 0 is the latest note that an attacker has signed.
+    /// The highest indices are the notes with which all members started.
     Replay(usize),
     /// Withholds this kind of traffic from the recipients, and resumes sending it to all other
     /// members.
@@ -47,7 +47,8 @@ pub enum Act {
         /// The member that the frame is about, or `None` for an unknown member.
         about: Option<usize>,
     },
-    /// Sends a copy of the last frame of the n-th type that the attacker's core has sent or received.
+    /// Sends a copy of the last frame of the n-th type that the attacker's core has sent or
+    /// received.
     Copy(usize),
     /// Raises an alarm about these members (R16).
     Alarm(Vec<usize>),

@@ -295,8 +295,8 @@ impl<'a> Document<'a> {
     }
 }
 
-/// Returns the entry of a table, which is created if necessary, or the element of a list. The segment
-/// of an element is its index followed by `]`.
+/// Returns the entry of a table, which is created if necessary, or the element of a list. The
+/// segment of an element is its index followed by `]`.
 fn child<'v, 'a>(
     parent: &'v mut Spanned<DeValue<'a>>,
     segment: &'a str,

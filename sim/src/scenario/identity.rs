@@ -14,7 +14,8 @@ pub struct CaTable {
     /// The lifetime of certificates, or `None` for the CA's default.
     #[serde(with = "value::duration")]
     pub lifetime: Option<Duration>,
-    /// The grace period, in which an expired certificate can still be renewed, or `None` for the CA's default.
+    /// The grace period, in which an expired certificate can still be renewed, or `None` for the
+    /// CA's default.
     #[serde(with = "value::duration")]
     pub grace: Option<Duration>,
     /// The roles that members get when they enrol.

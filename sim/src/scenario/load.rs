@@ -5,8 +5,8 @@ use crate::world::loads::{CallKind, Route, Workload};
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
-/// A workload: each sender runs `concurrency` loops per recipient, and each loop makes one call after
-/// the other.
+/// A workload: each sender runs `concurrency` loops per recipient, and each loop makes one call
+/// after the other.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Load {
@@ -27,7 +27,8 @@ pub struct Load {
     /// Number of calls in flight per sender and recipient.
     #[serde(default = "one", skip_serializing_if = "is_one")]
     pub concurrency: usize,
-    /// Calls per second and recipient, however long they take. Replaces `concurrency` and `interval`.
+    /// Calls per second and recipient, however long they take. Replaces `concurrency` and
+    /// `interval`.
     pub rate: Option<u32>,
     /// Size of a call's body in bytes. It is padded to at least 8 bytes.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -68,7 +69,8 @@ impl Load {
     }
 
     pub(crate) fn workload(&self) -> Workload {
-        // At a fixed rate, there are so many loops that each call ends before its loop's next one is due.
+        // At a fixed rate, there are so many loops that each call ends before its loop's next one
+        // is due.
         let loops =
             |rate| ((self.timeout().as_secs_f64() * f64::from(rate)) as u32).saturating_add(2);
         let (concurrency, interval, stagger) = match self.rate.filter(|rate| *rate > 0) {

@@ -1,7 +1,7 @@
 //! Scenario files, which describe the members, the events of a run and the expected results.
 //!
-//! The repository's `docs/reference/scenarios.md` describes the format. Unknown keys are rejected, and every
-//! error reports the file, line and key.
+//! The repository's `docs/reference/scenarios.md` describes the format. Unknown keys are rejected,
+//! and every error reports the file, line and key.
 
 mod action;
 pub mod attack;
@@ -240,7 +240,8 @@ pub struct LinkConditions {
     /// IPv6 is filtered.
     #[serde(skip_serializing_if = "is_default")]
     pub silent_address: bool,
-    /// A lower limit on each member's inbound links than real members have, so that a small cluster reaches it.
+    /// A lower limit on each member's inbound links than real members have, so that a small cluster
+    /// reaches it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub inbound_limit: Option<usize>,
 }
@@ -343,8 +344,8 @@ impl Scenario {
         }
     }
 
-    /// Reads and validates a scenario file, or else the bundled scenario of that name. `members` overrides the
-    /// member count in the file.
+    /// Reads and validates a scenario file, or else the bundled scenario of that name. `members`
+    /// overrides the member count in the file.
     ///
     /// # Errors
     /// Fails if the file cannot be read or is invalid.
@@ -360,9 +361,9 @@ impl Scenario {
         validate::parse(&path.display().to_string(), &Self::text(path)?, settings)
     }
 
-    /// Returns the text of a scenario file. `generated:SEED` and `generated:THEME:SEED` denote generated scenarios,
-    /// and the name of a [bundled](BUNDLED) scenario denotes that scenario, unless such a file
-    /// exists.
+    /// Returns the text of a scenario file. `generated:SEED` and `generated:THEME:SEED` denote
+    /// generated scenarios, and the name of a [bundled](BUNDLED) scenario denotes that scenario,
+    /// unless such a file exists.
     ///
     /// # Errors
     /// Fails if the file cannot be read.
@@ -413,7 +414,8 @@ impl Scenario {
         &self.source.settings
     }
 
-    /// Returns a text that describes this scenario without settings or other files: the original if possible.
+    /// Returns a text that describes this scenario without settings or other files: the original if
+    /// possible.
     pub(crate) fn standalone_text(&self) -> String {
         let text = &self.source.text;
         let is_same = |parsed: Self| parsed == *self && parsed.fault_trace.is_none();
@@ -450,8 +452,8 @@ impl Scenario {
         params::ClusterParams::new(ClusterId([0; 32]), &self.cluster_spec())
     }
 
-    /// Returns `true` if hosts and network are healthy throughout, apart from at most 5 % of packet loss.
-    /// Members may still start and stop.
+    /// Returns `true` if hosts and network are healthy throughout, apart from at most 5 % of packet
+    /// loss. Members may still start and stop.
     pub(crate) fn is_healthy(&self) -> bool {
         let is_limited =
             self.cpu.is_some() || self.has_limited_links() || self.links.inbound_limit.is_some();
@@ -477,7 +479,8 @@ impl Scenario {
         self.links.bandwidth.is_some() || !self.site.is_empty()
     }
 
-    /// Returns `true` if the run has the real CA, and a certificate may end, or the CA, a disk or a clock fail.
+    /// Returns `true` if the run has the real CA, and a certificate may end, or the CA, a disk or a
+    /// clock fail.
     pub(crate) fn changes_identities(&self) -> bool {
         let Some(ca) = &self.ca else { return false };
         let affects_identities = |action: &ScenarioAction| {

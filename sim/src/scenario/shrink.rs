@@ -29,8 +29,8 @@ pub struct ShrinkResult {
 /// adversaries, fewer members, and finally smaller values. A change is accepted if the scenario
 /// still reproduces all of the original failures. This repeats until no change is accepted.
 ///
-/// Expectations that did not fail are dropped, because the steps that they judge may be removed. The
-/// cluster's parameters are kept, so that the result is still the user's cluster.
+/// Expectations that did not fail are dropped, because the steps that they judge may be removed.
+/// The cluster's parameters are kept, so that the result is still the user's cluster.
 pub fn shrink(
     scenario: Scenario,
     failures: &Failures,

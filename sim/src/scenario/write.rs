@@ -9,7 +9,8 @@ const TABLES: &[&str] =
     &["groups", "cluster_params", "ca", "links", "site", "adversary", "at", "expect"];
 
 pub(super) fn to_toml(scenario: &Scenario) -> String {
-    // The inline form has every value as it is to be written, and the keys in the order of the fields.
+    // The inline form has every value as it is to be written, and the keys in the order of the
+    // fields.
     let mut inline = String::new();
     scenario.serialize(ValueSerializer::new(&mut inline)).expect("all keys are strings");
     let root = DeValue::parse(&inline).expect("the serialiser writes valid TOML");

@@ -8,23 +8,23 @@
 //! ```
 //!
 //! * A [`Plan`] describes one run: members, rings, clocks, loss, and up to ten *steps*. In a step,
-//!   a Byzantine member signs a note (live or leaving, with any epoch, date and mask),
-//!   accuses a member, replays an old record, sends any other frame, or withholds traffic. It can
-//!   send one message to the victim's side and a different message to all other members, once or
-//!   repeatedly. Other steps crash, pause, isolate, copy or add members, or let certificates expire.
+//!   a Byzantine member signs a note (live or leaving, with any epoch, date and mask), accuses a
+//!   member, replays an old record, sends any other frame, or withholds traffic. It can send one
+//!   message to the victim's side and a different message to all other members, once or repeatedly.
+//!   Other steps crash, pause, isolate, copy or add members, or let certificates expire.
 //! * `roles` determines which members are Byzantine, and which are *covered* by the guarantees.
 //!   Covered members are the correct members that keep running and stay connected, however many
 //!   attackers precede them.
 //! * `stage` translates a plan into a scenario with [scripted](crate::scenario::attack) attackers.
-//! * `play` runs that scenario and assigns it a *score*, based on the age of accusations that the victim
-//!   has no reason to rebut, and on how close a view came to missing a deadline. [`Search`] mutates
-//!   the highest-scoring plans, which lets it find multi-step attacks.
+//! * `play` runs that scenario and assigns it a *score*, based on the age of accusations that the
+//!   victim has no reason to rebut, and on how close a view came to missing a deadline. [`Search`]
+//!   mutates the highest-scoring plans, which lets it find multi-step attacks.
 //!
-//! A search is determined by its seed. Run a search with `ifrit-sim search --for 1h --seed 7`. It writes
-//! each [`Find`] as a scenario file.
+//! A search is determined by its seed. Run a search with `ifrit-sim search --for 1h --seed 7`. It
+//! writes each [`Find`] as a scenario file.
 //!
-//! If you add a record type to the protocol, also add it here and to [`crate::scenario::attack`], so that the search
-//! can send it.
+//! If you add a record type to the protocol, also add it here and to [`crate::scenario::attack`],
+//! so that the search can send it.
 
 mod plan;
 mod play;

@@ -111,8 +111,8 @@ pub(super) fn play(plan: &Plan, clusters: &mut Clusters) -> PlayoutResult {
     }
 }
 
-/// Cuts a scenario off at `until`, and its entries at the times in `ended`. Makes it expect that there
-/// is no such harm.
+/// Cuts a scenario off at `until`, and its entries at the times in `ended`. Makes it expect that
+/// there is no such harm.
 fn as_played(
     mut scenario: Scenario,
     until: Duration,
@@ -224,7 +224,8 @@ impl<'a> Playout<'a> {
         publications.fold(truth.last_fault, Mono::max)
     }
 
-    /// Returns `true` while a step has not had its chance, or the attack on accuracy makes progress.
+    /// Returns `true` while a step has not had its chance, or the attack on accuracy makes
+    /// progress.
     fn is_attacking(&self) -> bool {
         let waits = |step: &Step| {
             let is_slow = PERIODS[usize::from(step[plan::EVERY])] == SLOW;

@@ -405,8 +405,8 @@ impl Writer<'_> {
         Vec::from_iter(choices.get(usize::from(step[plan::DATE]) % choices.len().max(1)).copied())
     }
 
-    /// Returns the frames that a step sends. Types that cannot be forged are copied, so that new types
-    /// need no code.
+    /// Returns the frames that a step sends. Types that cannot be forged are copied, so that new
+    /// types need no code.
     fn frames(&self, step: Step) -> Vec<Act> {
         let about = match step[plan::MORE] {
             0 | 1 => Some(self.roles.victim),

@@ -21,8 +21,8 @@ pub(super) struct BandLog {
     skews: BTreeMap<usize, usize>,
     /// The `load` entries.
     loads: Vec<Band>,
-    /// The application's other work, by the name of its action. One band covers all of a kind, so that it
-    /// does not crowd out the faults.
+    /// The application's other work, by the name of its action. One band covers all of a kind, so
+    /// that it does not crowd out the faults.
     workloads: BTreeMap<&'static str, Workload>,
 }
 

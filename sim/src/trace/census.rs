@@ -27,8 +27,8 @@ pub(super) struct Census {
 }
 
 impl Census {
-    /// `removed` has the running members that each observer has removed in this second. They count as
-    /// missing even if they have returned, or short outages would fall between the samples.
+    /// `removed` has the running members that each observer has removed in this second. They count
+    /// as missing even if they have returned, or short outages would fall between the samples.
     pub(super) fn take(snapshot: &WorldSnapshot<'_>, expected: &Expected, removed: &Views) -> Self {
         let WorldSnapshot { truth, views, .. } = snapshot;
         let now = snapshot.now();

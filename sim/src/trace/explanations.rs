@@ -9,8 +9,8 @@ use ifrit_core::{MemberId, Mono, Notification};
 use ifrit_node::Summary;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Maximum number of notifications that are kept for explanations. Each observer has an equal share,
-/// and its oldest are evicted.
+/// Maximum number of notifications that are kept for explanations. Each observer has an equal
+/// share, and its oldest are evicted.
 const HISTORY_MAX: usize = 200_000;
 /// Seconds for which a fault of other members is mentioned after its end: about two detections.
 const RECENT_S: f64 = 6.0;

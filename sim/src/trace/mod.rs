@@ -5,8 +5,9 @@
 //!   run ── notifications, seconds ──► TraceRecorder ──► Trace ── JSON ──► report, replay
 //! ```
 //!
-//! A trace is a single JSON object of a few megabytes at most. Its samples are binned, and its [`playback`]
-//! has a size limit. Member lists are sorted by index, and times are in seconds of virtual time.
+//! A trace is a single JSON object of a few megabytes at most. Its samples are binned, and its
+//! [`playback`] has a size limit. Member lists are sorted by index, and times are in seconds of
+//! virtual time.
 
 mod bands;
 mod bins;
@@ -57,7 +58,8 @@ pub struct Trace {
     pub samples: Vec<Sample>,
     /// Per member, the seconds for which its view was wrong.
     pub wrong_s: Vec<u32>,
-    /// The events that the page replays. Empty unless they were [recorded](TraceRecorder::with_playback).
+    /// The events that the page replays. Empty unless they were
+    /// [recorded](TraceRecorder::with_playback).
     pub playback: playback::Playback,
     /// The explanation of each failed check that has a witness, earliest first.
     pub explanations: Vec<ExplainedFailure>,
@@ -99,7 +101,8 @@ pub struct Band {
     pub kind: String,
     /// What happened to whom, such as `crash of member 5`.
     pub label: String,
-    /// The members of each of the fault's selectors. Empty if it affects all members, or is a workload.
+    /// The members of each of the fault's selectors. Empty if it affects all members, or is a
+    /// workload.
     pub groups: Vec<Vec<usize>>,
     /// Start time.
     pub from_s: f64,
@@ -109,7 +112,8 @@ pub struct Band {
 }
 
 impl Band {
-    /// Returns `true` if the band is an application's work or an attacker's steps, rather than a fault.
+    /// Returns `true` if the band is an application's work or an attacker's steps, rather than a
+    /// fault.
     pub fn is_workload(&self) -> bool {
         matches!(self.kind.as_str(), "send" | "publish" | "greet" | "load" | "attack")
     }
@@ -122,7 +126,8 @@ impl Band {
 pub struct ExplainedFailure {
     /// The event that shows the failure.
     pub witness: Violation,
-    /// What `ifrit explain` would have printed on the observer, if the witness has an observer that was running.
+    /// What `ifrit explain` would have printed on the observer, if the witness has an observer that
+    /// was running.
     pub knowledge: Option<Summary>,
     /// The assumptions of the guarantees that did not hold between the observer and the member.
     pub excuses: Vec<String>,
@@ -138,14 +143,16 @@ pub struct ExplainedFailure {
 pub struct Sample {
     /// End time of the interval.
     pub at_s: f64,
-    /// Number of members that each correct, running member has seen as live without interruption. A member that is
-    /// still joining is omitted in its first second.
+    /// Number of members that each correct, running member has seen as live without interruption. A
+    /// member that is still joining is omitted in its first second.
     pub view: Spread,
     /// Number of members that they should see as live: those that are running.
     pub expected: u32,
-    /// Peak number of (observer, subject) pairs for which the observer's view was wrong without an excuse.
+    /// Peak number of (observer, subject) pairs for which the observer's view was wrong without an
+    /// excuse.
     pub wrong: u64,
-    /// Peak number of further pairs that were wrong while an assumption of the guarantees did not hold.
+    /// Peak number of further pairs that were wrong while an assumption of the guarantees did not
+    /// hold.
     pub excused: u64,
     /// The calls that have ended in the interval.
     pub calls: CallRates,

@@ -1,5 +1,5 @@
-//! The real CA, with its database on a simulated disk. Worlds without one get their certificates from
-//! [`Pki`](super::Pki), which is far cheaper, but has no policy.
+//! The real CA, with its database on a simulated disk. Worlds without one get their certificates
+//! from [`Pki`](super::Pki), which is far cheaper, but has no policy.
 
 use super::{
     client::{Backup, CA_IP, CA_NAME, CaService, Disk, Machine, Shared, VirtualHost, lock, token},
@@ -67,7 +67,8 @@ pub struct CaSetup {
     pub admission: AdmissionMethod,
     /// The lifetime of certificates, or `None` for the CA's default.
     pub lifetime: Option<Duration>,
-    /// The grace period, in which an expired certificate can still be renewed, or `None` for the CA's default.
+    /// The grace period, in which an expired certificate can still be renewed, or `None` for the
+    /// CA's default.
     pub grace: Option<Duration>,
     /// The roles that members get when they enrol.
     pub roles: Vec<String>,
@@ -75,8 +76,8 @@ pub struct CaSetup {
 
 /// The real CA on a simulated machine.
 ///
-/// Members can reach the CA unless they are [cut off](Self::cut) from it, or in one of the groups that a partition
-/// names. Requests to the CA take no virtual time, and never overlap.
+/// Members can reach the CA unless they are [cut off](Self::cut) from it, or in one of the groups
+/// that a partition names. Requests to the CA take no virtual time, and never overlap.
 #[derive(Debug)]
 pub struct SimulatedCa {
     setup: CaSetup,
@@ -184,8 +185,8 @@ impl SimulatedCa {
         self.service.is_some()
     }
 
-    /// Runs an operator's command, which receives the time on the CA's clock. Like `ifrit ca`, this method opens
-    /// the database itself if the service is stopped.
+    /// Runs an operator's command, which receives the time on the CA's clock. Like `ifrit ca`, this
+    /// method opens the database itself if the service is stopped.
     ///
     /// # Errors
     /// Returns the command's error, or the reason why the database cannot be opened.
@@ -221,8 +222,8 @@ impl SimulatedCa {
         Ok(backup)
     }
 
-    /// Stops the service, and replaces its files. The service stays stopped, so that you can run commands before it
-    /// serves its first request.
+    /// Stops the service, and replaces its files. The service stays stopped, so that you can run
+    /// commands before it serves its first request.
     pub fn restore(&mut self, backup: &Backup) {
         self.stop();
         self.disk.free();
@@ -266,14 +267,16 @@ impl SimulatedCa {
         &self.setup
     }
 
-    /// Returns `true` if the CA is stopped, cut off from anybody, or has a wrong clock or a full disk.
+    /// Returns `true` if the CA is stopped, cut off from anybody, or has a wrong clock or a full
+    /// disk.
     pub(crate) fn has_fault(&self) -> bool {
         let route = lock(&self.shared.ca);
         let is_impaired = route.ahead_ms != 0 || !route.cut.is_empty() || route.loses_responses;
         is_impaired || !self.is_running() || self.disk.is_filled()
     }
 
-    /// Does what the real server does every second, but only before something could tell the difference.
+    /// Does what the real server does every second, but only before something could tell the
+    /// difference.
     fn tick(&self) {
         if let Some(service) = &self.service {
             service.api.ca().tick(service.now(&self.shared));
@@ -284,8 +287,8 @@ impl SimulatedCa {
         self.setup.roles.iter().fold(Grant::default(), Grant::with_role)
     }
 
-    /// Creates a member's invite, if it needs one of its own. Without a `grant`, it gets a name and the roles of
-    /// the setup.
+    /// Creates a member's invite, if it needs one of its own. Without a `grant`, it gets a name and
+    /// the roles of the setup.
     pub(crate) fn admit(&mut self, member: usize, grant: Option<&Grant>) -> Result<(), CaError> {
         if !self.setup.admission.is_single_use() {
             return Ok(());

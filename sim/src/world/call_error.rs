@@ -25,7 +25,8 @@ use strum::{Display, VariantArray};
 pub enum CallErrorKind {
     /// No response arrived within the timeout.
     Timeout,
-    /// Nothing was sent, because the recipient was unknown or down, or no link to it could be opened.
+    /// Nothing was sent, because the recipient was unknown or down, or no link to it could be
+    /// opened.
     Unreachable,
     /// The link was lost before the outcome was known.
     Lost,

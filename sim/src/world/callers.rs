@@ -28,7 +28,8 @@ impl World {
         }
     }
 
-    /// Starts the flows of a member that have not ended, unless its current process already runs them.
+    /// Starts the flows of a member that have not ended, unless its current process already runs
+    /// them.
     pub(crate) fn start_flows(&mut self, member: usize) {
         let Some(Program::Client(client)) = &mut self.processes[member].program else { return };
         let first = core::mem::replace(&mut client.known_flows, self.loads.flows.len());

@@ -219,7 +219,8 @@ impl World {
         Some(started)
     }
 
-    /// Returns `true` if a client's node has been given an input, and its event loop has yet to run.
+    /// Returns `true` if a client's node has been given an input, and its event loop has yet to
+    /// run.
     pub(crate) fn has_pending_step(&self, node: usize) -> bool {
         matches!(&self.processes[node].program, Some(Program::Client(client)) if client.is_woken())
     }
@@ -249,7 +250,8 @@ impl World {
         self.clients.disk(node).lose_power(&mut rng);
     }
 
-    /// Advances all wall clocks without simulating the time in between. All machines must be switched off.
+    /// Advances all wall clocks without simulating the time in between. All machines must be
+    /// switched off.
     pub(crate) fn sleep(&mut self, span: core::time::Duration) {
         self.clients.shared.sleep(span);
         for process in &mut self.processes {

@@ -212,7 +212,8 @@ impl World {
     }
 
     /// Moves a stopped member to a new port. Packets to its old address are lost without a
-    /// response. Bare cores that have it as a seed find it there, as they would through a host name.
+    /// response. Bare cores that have it as a seed find it there, as they would through a host
+    /// name.
     pub fn change_address(&mut self, node: usize) {
         let addr = &mut self.processes[node].addr;
         self.by_addr.remove(addr);
@@ -478,8 +479,8 @@ impl World {
     }
 }
 
-/// Returns the longest queueing delay at which a link is not saturated. Each direction may take half of the max
-/// round-trip time.
+/// Returns the longest queueing delay at which a link is not saturated. Each direction may take
+/// half of the max round-trip time.
 fn tolerated_delay(cluster: &ClusterParams) -> Duration {
     Params::derive(cluster).max_round_trip / 2
 }

@@ -61,8 +61,8 @@ const UNIT: u64 = 20;
 const SLICE: u64 = 3_000_000;
 /// The period of a CPU quota: the default of `cpu.cfs_period_us`.
 const QUOTA_PERIOD: Duration = Duration::from_millis(100);
-/// Default number of UDP packets that a busy member's socket holds: full-size packets in 416 kB, Linux's limit for
-/// unprivileged users.
+/// Default number of UDP packets that a busy member's socket holds: full-size packets in 416 kB,
+/// Linux's limit for unprivileged users.
 pub(super) const SOCKET_CAPACITY: usize = 180;
 
 /// Returns the total cost of a core's work so far, excluding the fixed cost per event.
@@ -173,7 +173,8 @@ pub(super) struct Processors {
 }
 
 impl Processors {
-    /// Creates the processors. Without `cpu`, a member's work takes no time until it is given a share.
+    /// Creates the processors. Without `cpu`, a member's work takes no time until it is given a
+    /// share.
     pub(super) fn new(cpu: Option<Cpu>, members: usize, answer_time_max: Duration) -> Self {
         let (cores, share) = match cpu {
             Some(Cpu::Cores(cores)) => (vec![Mono::ORIGIN; cores.max(1)], None),
@@ -193,7 +194,8 @@ impl Processors {
         }
     }
 
-    /// Changes the quota of a member that has its own core. Throttling under the old quota ends at once.
+    /// Changes the quota of a member that has its own core. Throttling under the old quota ends at
+    /// once.
     pub(super) fn set_share(&mut self, node: usize, share: Option<f64>, now: Mono) {
         let process = &mut self.processes[node];
         if process.share == share {
@@ -210,7 +212,8 @@ impl Processors {
         }
     }
 
-    /// Returns `true` if a member's events have to queue: it has a limit, or a backlog from an earlier one.
+    /// Returns `true` if a member's events have to queue: it has a limit, or a backlog from an
+    /// earlier one.
     pub(super) fn is_limited(&self, node: usize) -> bool {
         let process = &self.processes[node];
         !self.cores.is_empty() || process.share.is_some() || !process.waiting.is_empty()
@@ -289,8 +292,8 @@ impl Processors {
             process.slice = 0;
         }
         if !process.waiting.is_empty() {
-            // Within its time slice, a process keeps its place in the queue for the shared cores. With a core
-            // of its own, it would only hold up the other processes there.
+            // Within its time slice, a process keeps its place in the queue for the shared cores.
+            // With a core of its own, it would only hold up the other processes there.
             let since =
                 if keeps_core && !self.cores.is_empty() { since } else { process.busy_until };
             self.ready.insert((since, node));

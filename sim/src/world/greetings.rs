@@ -1,7 +1,7 @@
 //! Greetings, with which applications find out whether their first attempt to reach a member works.
 //!
-//! A greeting is a message. A client sends a request and opens a stream at the same time, so that each
-//! is the first to use the link.
+//! A greeting is a message. A client sends a request and opens a stream at the same time, so that
+//! each is the first to use the link.
 
 use super::{World, client::GREETING, process::Program};
 use ifrit_core::{Input, Mono, Notification};
@@ -35,7 +35,8 @@ impl Greetings {
         self.pending.values()
     }
 
-    /// Returns the greetings that have failed, each with the reason, in the order of their failures.
+    /// Returns the greetings that have failed, each with the reason, in the order of their
+    /// failures.
     pub(crate) fn failed(&self) -> &[(Greeting, String)] {
         &self.failed
     }
@@ -75,8 +76,8 @@ impl World {
         self.greet(Greeting { from, to: Some(to), began: self.now(), is_on_up: true }, to);
     }
 
-    /// Makes each of `members` greet the next few. Clients also check that they agree on the owners of
-    /// some keys, and exchange broadcasts.
+    /// Makes each of `members` greet the next few. Clients also check that they agree on the owners
+    /// of some keys, and exchange broadcasts.
     pub(crate) fn greet_each_other(&mut self, members: &[usize]) {
         let began = self.now();
         for (index, from) in members.iter().copied().enumerate() {

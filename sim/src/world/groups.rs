@@ -1,4 +1,5 @@
-//! Named groups of members. The name of a group is also a DNS name for the addresses of its members.
+//! Named groups of members. The name of a group is also a DNS name for the addresses of its
+//! members.
 
 use super::{
     World,
@@ -58,7 +59,8 @@ impl World {
         lock(&self.clients.shared.dns).set_failing(members);
     }
 
-    /// Publishes the current addresses of the CA and of each group, whether or not its members are running.
+    /// Publishes the current addresses of the CA and of each group, whether or not its members are
+    /// running.
     pub(super) fn publish_names(&self) {
         let mut dns = lock(&self.clients.shared.dns);
         dns.publish(CA_NAME.into(), vec![(CA_IP, 8300).into()]);

@@ -54,8 +54,8 @@ pub enum CallKind {
     /// A request.
     #[default]
     Request,
-    /// A stream that carries one message in each direction. The handler keeps it open until the caller
-    /// finishes it, like an HTTP connection with keep-alive.
+    /// A stream that carries one message in each direction. The handler keeps it open until the
+    /// caller finishes it, like an HTTP connection with keep-alive.
     Stream,
     /// A broadcast. It has no recipients and no response.
     Broadcast,
@@ -131,6 +131,7 @@ pub(crate) struct Loads {
     pub(crate) calls: Vec<Call>,
     pub(crate) departures: Vec<Departure>,
     pub(crate) messages: Vec<MessageBatch>,
-    /// The sender, recipient and time of each message that a stopping client has failed, until it is counted.
+    /// The sender, recipient and time of each message that a stopping client has failed, until it
+    /// is counted.
     pub(crate) stopped_messages: Vec<(usize, usize, Mono)>,
 }

@@ -115,8 +115,9 @@ use std::{
     time::Instant,
 };
 
-/// Returns the parameters of a world that is set up in code. Its accepted risk is 10⁻³, which gives fewer rings,
-/// because fewer rings favour attackers and are faster to simulate. Scenarios use the CA's default of 10⁻⁶.
+/// Returns the parameters of a world that is set up in code. Its accepted risk is 10⁻³, which gives
+/// fewer rings, because fewer rings favour attackers and are faster to simulate. Scenarios use the
+/// CA's default of 10⁻⁶.
 pub fn default_spec() -> ClusterSpec {
     let mut spec = ClusterSpec::default();
     spec.epsilon_ppm = 1_000;
@@ -130,7 +131,8 @@ pub struct Setup {
     pub members: usize,
     /// Number of members that can start later. They are numbered after the initial members.
     pub newcomers: usize,
-    /// The members through which the initial members join. If this is empty, the world chooses one for each member.
+    /// The members through which the initial members join. If this is empty, the world chooses one
+    /// for each member.
     pub contacts: Vec<SeedEntry>,
     /// The named groups of members.
     pub groups: Groups,
@@ -165,7 +167,8 @@ pub struct Setup {
     pub has_audits: bool,
     /// A lower limit on each member's inbound links than real members have.
     pub inbound_links: Option<usize>,
-    /// The real CA with which [clients](Stack::Client) enrol, or `None` if they are handed their certificates.
+    /// The real CA with which [clients](Stack::Client) enrol, or `None` if they are handed their
+    /// certificates.
     pub ca: Option<CaSetup>,
 }
 
@@ -441,8 +444,8 @@ impl World {
         self.schedule.next_at()
     }
 
-    /// Runs until `at`, or until an application receives a notification or the outcome of a call. Returns
-    /// `true` if `at` was reached.
+    /// Runs until `at`, or until an application receives a notification or the outcome of a call.
+    /// Returns `true` if `at` was reached.
     pub fn run_until_notified(&mut self, at: Mono) -> bool {
         let calls = self.loads.calls.len();
         while self.observations.is_empty() && self.loads.calls.len() == calls {
@@ -537,7 +540,8 @@ impl World {
         self.twins.get(&member).copied()
     }
 
-    /// Returns the process that `node` knows as `id`. Of two twins, that is the one it is linked to.
+    /// Returns the process that `node` knows as `id`. Of two twins, that is the one it is linked
+    /// to.
     fn find_peer(&self, node: usize, id: &MemberId) -> Option<usize> {
         let member = self.find(id)?;
         let twin = self.twin_of(member);
@@ -718,8 +722,9 @@ impl World {
         self.schedule.overflowed_at(index)
     }
 
-    /// Returns the last time at which a running member's socket overflowed, or a packet had waited for its
-    /// CPU for longer than the max round-trip time. An overflow during a pause does not count.
+    /// Returns the last time at which a running member's socket overflowed, or a packet had waited
+    /// for its CPU for longer than the max round-trip time. An overflow during a pause does not
+    /// count.
     pub fn overloaded_at(&self, index: usize) -> Option<Mono> {
         self.schedule.overloaded_at(index)
     }

@@ -13,7 +13,8 @@ use std::{
     },
 };
 
-/// An input of a member's core, and the actions that followed it. The texts have short ids for names.
+/// An input of a member's core, and the actions that followed it. The texts have short ids for
+/// names.
 #[derive(Debug)]
 pub struct CoreStep {
     /// World time of the step.

@@ -3,8 +3,8 @@
 //!
 //! Each input line is a request. The first byte selects the path, method, source and time, and the
 //! rest is the body. Some bytes that are invalid in JSON are placeholders for strings that the
-//! fuzzer cannot guess; see [`World::words`]. Between two bytes 0x1F, the issuer signs the text as a
-//! token's claims. Between two bytes 0x1E, the text is encoded as a part of a forged token.
+//! fuzzer cannot guess; see [`World::words`]. Between two bytes 0x1F, the issuer signs the text as
+//! a token's claims. Between two bytes 0x1E, the text is encoded as a part of a forged token.
 
 use crate::world::{START, key};
 use data_encoding::{BASE64, BASE64URL_NOPAD};

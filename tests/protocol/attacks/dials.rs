@@ -4,8 +4,8 @@ use ifrit_core::{Notification, params::Params};
 use ifrit_tests::victim::{DialOutcome, Victim};
 use std::time::Duration;
 
-/// Returns the time from a silent member's introduction to its accusation, or `None` if no accusation occurs within
-/// a minute.
+/// Returns the time from a silent member's introduction to its accusation, or `None` if no
+/// accusation occurs within a minute.
 fn time_to_accusation(dials: DialOutcome) -> Option<Duration> {
     let mut victim = Victim::with_members(0);
     victim.dials = dials;

@@ -1,8 +1,8 @@
-//! The recovery guarantee of `docs/internals/protocol/guarantees.md`: once the faults of a random history
-//! have stopped, the cluster works as if they had never happened.
+//! The recovery guarantee of `docs/internals/protocol/guarantees.md`: once the faults of a random
+//! history have stopped, the cluster works as if they had never happened.
 //!
-//! The histories are generated scenarios, and the invariant `recovery` checks them. For more of them, run
-//! `ifrit-sim sweep --generated --theme recovery --seeds 0..2000`.
+//! The histories are generated scenarios, and the invariant `recovery` checks them. For more of
+//! them, run `ifrit-sim sweep --generated --theme recovery --seeds 0..2000`.
 
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 

@@ -1,4 +1,5 @@
-//! Full and partial stops of a cluster with the real CA, through the API with which users test their services.
+//! Full and partial stops of a cluster with the real CA, through the API with which users test
+//! their services.
 
 use futures_util::future::try_join_all;
 use ifrit_core::{Rng, RngSeed};
@@ -7,7 +8,8 @@ use ifrit_sim::app::{CaSetup, Simulation};
 use std::time::Duration;
 
 const EPISODES: usize = 2;
-/// The time within which the first member is ready after a full stop (docs/agent/deployment.md, "Readiness").
+/// The time within which the first member is ready after a full stop (docs/agent/deployment.md,
+/// "Readiness").
 const READY_BOUND: Duration = Duration::from_secs(22);
 /// The bound of the recovery guarantee.
 const RECOVERY_BOUND: Duration = Duration::from_secs(10);
@@ -25,7 +27,8 @@ impl Dice {
     }
 }
 
-/// Stops some or all members, and perhaps the CA, and starts some members again. Does so repeatedly.
+/// Stops some or all members, and perhaps the CA, and starts some members again. Does so
+/// repeatedly.
 pub(crate) fn check(seed: u64) -> Result<(), String> {
     let mut dice = Dice::new(seed);
     let mut net = Simulation::with_ca(seed, CaSetup::default());

@@ -264,7 +264,8 @@ fn r5_accusation_does_not_age_before_the_join() {
         TricklingContact { newcomer: newcomer_id, victim: victim_id, others, started: false };
     world.corrupt(contact, Box::new(attacker));
     world.set_seeds(newcomer, vec![contact]);
-    // The newcomer would otherwise probe the members that it learns of, and complete its view from them.
+    // The newcomer would otherwise probe the members that it learns of, and complete its view from
+    // them.
     for member in (0..20).filter(|member| *member != contact) {
         world.net.conditions.cut(newcomer, member);
     }

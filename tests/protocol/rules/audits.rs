@@ -378,7 +378,8 @@ impl Interceptor for SilentRelay {
     }
 }
 
-/// Cuts the path between an observer and a target, and makes `relay` the fastest relay between them.
+/// Cuts the path between an observer and a target, and makes `relay` the fastest relay between
+/// them.
 fn rely_on(world: &mut World, relay: usize, observer: usize, target: usize) {
     for other in (0..world.len()).filter(|other| ![relay, observer, target].contains(other)) {
         world.net.conditions.member_delay[other] = ms(5);
@@ -401,7 +402,8 @@ fn r17_relayed_member_stays_live_if_its_relay_fails_during_an_unrebutted_accusat
         );
         world.mark_byzantine(accomplice);
 
-        // Only the observer believes that the accomplice has left, so the target sees no valid accusation.
+        // Only the observer believes that the accomplice has left, so the target sees no valid
+        // accusation.
         let left = world.note(accomplice, 20, |note| note.leaving = true);
         let returned = world.note(accomplice, 40, |_| {});
         let accusation = Bundle::of(world.id(target)).accusation(&world.accuse(relay, target, 7));

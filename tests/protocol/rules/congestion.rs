@@ -1,4 +1,5 @@
-//! R1, R25, R38: a late response is not a lost one, and only lasting delay on several paths slows a member down.
+//! R1, R25, R38: a late response is not a lost one, and only lasting delay on several paths slows a
+//! member down.
 
 use super::{converged, ms, s};
 use ifrit_core::{Mono, Notification, view::State};

@@ -353,7 +353,8 @@ impl Interceptor for Redialler {
     }
 }
 
-/// Corrupts members 1 and 2. They take turns, so that one of them always has a new link to member 0.
+/// Corrupts members 1 and 2. They take turns, so that one of them always has a new link to
+/// member 0.
 fn add_rediallers(world: &mut World) {
     for (attacker, offset) in [(1, Duration::ZERO), (2, s(1) / 2)] {
         let next = world.clocks(attacker).mono + offset;
@@ -899,7 +900,8 @@ fn r9_made_up_announcements_do_not_delay_a_restart() {
     assert!(announced > 0 && world.now().since(began) < world.params().gossip_time, "{announced}");
 }
 
-/// Returns the counters of a newcomer among ten live members, long after `end` has stopped 30 others.
+/// Returns the counters of a newcomer among ten live members, long after `end` has stopped 30
+/// others.
 fn join_among_dead(end: impl Fn(&mut World, usize)) -> Counters {
     let mut world =
         World::converged(Setup { newcomers: 1, spec: ClusterSpec::default(), ..Setup::new(40, 1) });

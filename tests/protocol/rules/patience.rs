@@ -65,7 +65,8 @@ fn r5_crash_is_detected_soon_after_patience() {
         let mut world = world_with_patience(60, MS * patience, 1);
         world.run_for(s(12)); // Let every monitor measure round-trip times.
 
-        // A liveness check ends with a second probe train, one patience and one round trip after the first (R11).
+        // A liveness check ends with a second probe train, one patience and one round trip after
+        // the first (R11).
         let second_train = world.params().max_round_trip + world.params().train_duration();
         let bound = MS * (patience + margin) + second_train;
         assert_eq!(crash_and_count_reports(&mut world, 7, bound), 59, "{patience} ms");

@@ -586,7 +586,8 @@ fn r31_changes_of_other_owners_do_not_use_up_a_readers_budget() {
     }
 }
 
-/// A forwarding peer sends a note and a set in the owner's name, signed with the owner's key or with its own.
+/// A forwarding peer sends a note and a set in the owner's name, signed with the owner's key or
+/// with its own.
 #[test]
 fn r26_only_the_owner_can_write_its_tags_and_values() {
     for is_owner in [true, false] {

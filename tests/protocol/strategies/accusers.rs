@@ -177,8 +177,8 @@ fn hardship_liar() {
     assert!(sum(&world, |counters| counters.rebuttals) > 0);
 }
 
-/// R4, R36: if the tolerated number of predecessors collude, the victim disables their rings. With one
-/// more attacker, the victim must keep rebutting twice per gossip time, but stays live.
+/// R4, R36: if the tolerated number of predecessors collude, the victim disables their rings. With
+/// one more attacker, the victim must keep rebutting twice per gossip time, but stays live.
 #[test]
 fn eclipse() {
     let strategy = adversary::strategy("eclipse").unwrap();

@@ -59,7 +59,8 @@ impl Tab {
         }
     }
 
-    /// Sends a command, and returns its result. Panics if a script of the page has thrown an exception.
+    /// Sends a command, and returns its result. Panics if a script of the page has thrown an
+    /// exception.
     pub(super) fn call(&mut self, method: &str, params: Value) -> Value {
         let mut command = json!({ "id": 1, "method": method, "params": params });
         if let Some(session) = &self.session {

@@ -1,4 +1,5 @@
-//! Faults of paths and sockets, churn, and fault traces have the effects that docs/reference/scenarios.md describes.
+//! Faults of paths and sockets, churn, and fault traces have the effects that
+//! docs/reference/scenarios.md describes.
 
 use super::runs::outcome;
 use ifrit_sim::{

@@ -135,7 +135,8 @@ fn r18_renewal_supersedes_a_presented_certificate_that_a_restore_has_lost() {
     let (key, first) = member(&ca, &Grant::default(), now);
     let mut holder = (key, first.clone());
 
-    // All clocks fall a day behind. The restored CA learns only of the certificate from that period.
+    // All clocks fall a day behind. The restored CA learns only of the certificate from that
+    // period.
     holder.1 = renew(&ca, &holder, NOW + DAY).expect("renewal succeeds");
     renew(&restored, &holder, NOW + DAY).expect("certificate is recognised");
 

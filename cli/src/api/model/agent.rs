@@ -107,8 +107,8 @@ pub(crate) struct RevocationsRow {
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub(crate) struct RevokedRow {
     pub(crate) id: String,
-    /// Time until which the member's last certificate could be used or renewed, in milliseconds since the Unix
-    /// epoch. Lists issued after this time omit the member.
+    /// Time until which the member's last certificate could be used or renewed, in milliseconds
+    /// since the Unix epoch. Lists issued after this time omit the member.
     pub(crate) until_ms: u64,
 }
 

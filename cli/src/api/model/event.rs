@@ -185,7 +185,8 @@ impl EventRow {
     pub(crate) const WATCHING: &str = "watching";
     const SERVICE_CHANGED: &str = "service-changed";
 
-    /// Returns the kind of event, or `None` for a problem, a notice, or an event of the agent itself.
+    /// Returns the kind of event, or `None` for a problem, a notice, or an event of the agent
+    /// itself.
     pub(crate) fn kind(&self) -> Option<EventKind> {
         self.event.parse().ok()
     }

@@ -25,8 +25,8 @@ pub(crate) struct MemberRow {
     pub(crate) id: String,
     /// Whether this member is the agent itself.
     pub(crate) me: bool,
-    /// One of `live`, `accused`, `down`, `left`, `expired`, `revoked` and `remembered`. An explanation may also
-    /// have `forgotten`, for a member that has been removed from the view.
+    /// One of `live`, `accused`, `down`, `left`, `expired`, `revoked` and `remembered`. An
+    /// explanation may also have `forgotten`, for a member that has been removed from the view.
     pub(crate) state: String,
     /// Reason why the member's process exited, if reported by its host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -50,19 +50,22 @@ pub(crate) struct MemberRow {
     pub(crate) declared_name: Option<String>,
     /// The roles in the member's certificate.
     pub(crate) roles: BTreeSet<String>,
-    /// Whether the certificate is ephemeral: short-lived, and forgotten by the CA once it has expired.
+    /// Whether the certificate is ephemeral: short-lived, and forgotten by the CA once it has
+    /// expired.
     pub(crate) ephemeral: bool,
     /// Decoded tags. Empty if the member does not use the agent's tag format.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) tags: BTreeMap<String, String>,
-    /// Mean of recent round-trip times, if the agent monitors the member and it has answered its latest ping.
+    /// Mean of recent round-trip times, if the agent monitors the member and it has answered its
+    /// latest ping.
     pub(crate) rtt_ms: Option<f64>,
-    /// Time since the agent last heard from the member itself, if the two have been in contact recently.
+    /// Time since the agent last heard from the member itself, if the two have been in contact
+    /// recently.
     pub(crate) heard_ms: Option<u64>,
     /// Percentage of the latest 20 pings that the member missed, if the agent monitors it.
     pub(crate) loss_percent: Option<u32>,
-    /// The id of the relay, if the member does not answer directly. A relay is a third member that forwards the
-    /// agent's probes.
+    /// The id of the relay, if the member does not answer directly. A relay is a third member that
+    /// forwards the agent's probes.
     pub(crate) relay: Option<String>,
 }
 
@@ -196,7 +199,8 @@ pub(crate) struct AccusationRow {
     #[serde(flatten)]
     #[schema(value_type = EvidenceSchema)]
     pub(crate) evidence: Evidence,
-    /// Whether the accusation is valid in the agent's view. Only the member's monitor on that ring may accuse it.
+    /// Whether the accusation is valid in the agent's view. Only the member's monitor on that ring
+    /// may accuse it.
     pub(crate) valid: bool,
     /// Time since the accusation became valid.
     pub(crate) valid_for_ms: Option<u64>,

@@ -23,9 +23,10 @@ pub(crate) struct InstanceRow {
     #[schema(value_type = Vec<String>)]
     pub(crate) addrs: Vec<SocketAddr>,
     pub(crate) tags: BTreeSet<String>,
-    /// One of `pending`, `passing`, `critical`, `maintenance`, `down`, `unknown` and `stale`. `down` means that the
-    /// member is down, and `unknown` that its latest report has not arrived. `stale` means that the instance was
-    /// passing when this agent was cut off from the other members. Stale instances count as passing.
+    /// One of `pending`, `passing`, `critical`, `maintenance`, `down`, `unknown` and `stale`.
+    /// `down` means that the member is down, and `unknown` that its latest report has not arrived.
+    /// `stale` means that the instance was passing when this agent was cut off from the other
+    /// members. Stale instances count as passing.
     #[schema(value_type = String)]
     pub(crate) health: Health,
 }

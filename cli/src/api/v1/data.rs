@@ -61,8 +61,8 @@ pub(super) struct Sent {
 
 /// Broadcast the body, up to 64 KiB, to all other members.
 ///
-/// Each member receives the broadcast once, and in order. The call waits if the broadcast would exceed the rate
-/// that peers accept.
+/// Each member receives the broadcast once, and in order. The call waits if the broadcast would
+/// exceed the rate that peers accept.
 #[utoipa::path(post, path = "/v1/broadcast",
     request_body(content = inline(Binary), content_type = "application/octet-stream"),
     responses((status = 200, body = Sent)))]

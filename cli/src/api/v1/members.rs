@@ -53,7 +53,8 @@ pub(super) struct Filter {
     #[serde(default)]
     #[param(required = false)]
     partial: bool,
-    /// Include the members that have been gone for longer than the setting `hide_after`. `state` implies this.
+    /// Include the members that have been gone for longer than the setting `hide_after`. `state`
+    /// implies this.
     #[serde(default)]
     #[param(required = false)]
     all: bool,
@@ -107,7 +108,8 @@ pub(super) struct Candidates {
     #[serde(default)]
     #[param(required = false)]
     role: Vec<String>,
-    /// Only members with all of these tags, as `KEY` or `KEY=VALUE`. Any member can declare any tag.
+    /// Only members with all of these tags, as `KEY` or `KEY=VALUE`. Any member can declare any
+    /// tag.
     #[serde(default)]
     #[param(required = false)]
     tag: Vec<String>,
@@ -115,8 +117,8 @@ pub(super) struct Candidates {
 
 /// List the live members that own a key, starting with its first owner.
 ///
-/// All members with the same view compute the same owners, whether they are agents or use the library. Ownership is
-/// not a lock: each side of a partition has its own owner.
+/// All members with the same view compute the same owners, whether they are agents or use the
+/// library. Ownership is not a lock: each side of a partition has its own owner.
 #[utoipa::path(get, path = "/v1/owners/{key}",
     params(("key" = String, Path, description = "Any text; may contain slashes."), Candidates),
     responses((status = 200, body = Vec<MemberRow>)))]

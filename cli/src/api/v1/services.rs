@@ -105,8 +105,8 @@ struct Service {
 
 /// List the passing instances of a service.
 ///
-/// An instance appears only if its member's certificate has a role with the service's name, or the role `*`. The
-/// response is 503 until the agent has a complete view.
+/// An instance appears only if its member's certificate has a role with the service's name, or the
+/// role `*`. The response is 503 until the agent has a complete view.
 #[utoipa::path(get, path = "/v1/services/{name}", params(Service, Lookup),
     responses((status = 200, body = Vec<InstanceRow>, headers(("Ifrit-Index" = u64)))))]
 pub(super) async fn lookup(
@@ -187,9 +187,9 @@ async fn detached<T: Send + 'static>(
 
 /// Register an instance, or replace the one with the same name and port.
 ///
-/// The member's certificate must have a role with the service's name, or the role `*`. The registration survives
-/// restarts. An instance with a check is pending until its first result. If this agent has several instances of one
-/// service, lookups return the newest instance that passes.
+/// The member's certificate must have a role with the service's name, or the role `*`. The
+/// registration survives restarts. An instance with a check is pending until its first result. If
+/// this agent has several instances of one service, lookups return the newest instance that passes.
 #[utoipa::path(put, path = "/v1/agent/services/{name}", params(Service),
     request_body(content = Registration, example = json!({"port": 8080, "check": {"ttl": "10s"}})),
     responses((status = 200, body = Applied)))]

@@ -85,7 +85,8 @@ pub(super) fn transient_message(error: &StartError) -> String {
     )
 }
 
-/// Returns the problem that a running member would report for the same cause, if that cause is certain.
+/// Returns the problem that a running member would report for the same cause, if that cause is
+/// certain.
 pub(super) fn problem(error: &StartError) -> Option<ProblemKind> {
     match error {
         StartError::Enrol(cause) => match cause.kind() {
@@ -101,7 +102,8 @@ pub(super) fn problem(error: &StartError) -> Option<ProblemKind> {
     }
 }
 
-/// Returns an error's message without its numbers, which may be times that change with each attempt.
+/// Returns an error's message without its numbers, which may be times that change with each
+/// attempt.
 pub(super) fn kind(error: &StartError) -> String {
     error.to_string().replace(|c: char| c.is_ascii_digit() || c == '.', "")
 }

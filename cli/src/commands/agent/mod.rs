@@ -165,8 +165,8 @@ async fn run_agent(
     let mut saved = Saved::load(settings.dir());
     let starting = start(&settings, &saved, waiting);
     let interrupted = async {
-        // Peers still serve the instances from before the restart, and only a running member can withdraw them. So
-        // give the member time to start before acting on a signal.
+        // Peers still serve the instances from before the restart, and only a running member can
+        // withdraw them. So give the member time to start before acting on a signal.
         if saved.offers().any(|(_, health)| health.is_passing()) {
             sleep(START_GRACE).await;
         }
@@ -332,7 +332,8 @@ async fn stop(
     }
 }
 
-/// Stops without leaving, unless a signal says that the host is going away while the member still drains.
+/// Stops without leaving, unless a signal says that the host is going away while the member still
+/// drains.
 async fn stop_for_restart(
     client: &Client,
     signals: &mut Signals,
@@ -386,7 +387,8 @@ async fn foreign_token(token: Option<PlatformToken>, me: MemberId) {
     }
 }
 
-/// Feeds the API's event log until the CA revokes (R18) or replaces this member, or its event loop exits.
+/// Feeds the API's event log until the CA revokes (R18) or replaces this member, or its event loop
+/// exits.
 async fn log_events(mut events: Events, log: &EventLog, me: MemberId) -> StopReason {
     while let Some(event) = events.next().await {
         log.push(EventRow::from(&event).stamped());

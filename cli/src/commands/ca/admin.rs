@@ -192,7 +192,8 @@ pub(super) fn call(dir: &Path, request: &Request) -> anyhow::Result<Response> {
     }
 }
 
-/// Says that a change goes to a database that no service is using, in case the operator meant another one.
+/// Says that a change goes to a database that no service is using, in case the operator meant
+/// another one.
 fn warn_about_target(ca: &Ca, dir: &Path, request: &Request) -> anyhow::Result<()> {
     let dir = dir.display();
     if ca.is_restored().map_err(to_cli_error)? {

@@ -11,8 +11,8 @@ pub(crate) struct GrantArgs {
     /// Name to attest in the certificate, such as `web-1`. The CA refuses a name that is in use.
     #[arg(long)]
     name: Option<String>,
-    /// Issue short-lived certificates, for members that never restart. Such a member is forgotten within an hour
-    /// after it stops.
+    /// Issue short-lived certificates, for members that never restart. Such a member is forgotten
+    /// within an hour after it stops.
     #[arg(long)]
     ephemeral: bool,
 }

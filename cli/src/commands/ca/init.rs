@@ -45,7 +45,8 @@ pub(crate) struct InitArgs {
     /// Directory for the CA's key, invites and certificates. Created if missing.
     #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true)]
     pub(crate) dir: PathBuf,
-    /// Succeed without a change if the directory already has a CA with the same size, rings, lease and value rate.
+    /// Succeed without a change if the directory already has a CA with the same size, rings, lease
+    /// and value rate.
     #[arg(long, conflicts_with = "open")]
     pub(crate) if_missing: bool,
     /// Expected number of members. The actual number may be lower or higher.
@@ -55,12 +56,12 @@ pub(crate) struct InitArgs {
     /// Fraction of members that may be Byzantine, below 0.5.
     #[arg(long, value_name = "SHARE", default_value = "0.10", conflicts_with = "rings", value_parser = parse_fraction)]
     pub(crate) byzantine: Ppm,
-    /// Accepted risk: the probability that some member has so many Byzantine monitors that they can delay the
-    /// detection of its crash.
+    /// Accepted risk: the probability that some member has so many Byzantine monitors that they can
+    /// delay the detection of its crash.
     #[arg(long, value_name = "SHARE", default_value = "1e-6", conflicts_with = "rings", value_parser = parse_fraction)]
     pub(crate) epsilon: Ppm,
-    /// Number of rings, and thus of monitors per member. Must be odd. Replaces --members, --byzantine and
-    /// --epsilon.
+    /// Number of rings, and thus of monitors per member. Must be odd. Replaces --members,
+    /// --byzantine and --epsilon.
     #[arg(long, value_name = "COUNT")]
     pub(crate) rings: Option<u8>,
     /// Create a cluster without a CA. Anyone with its root file can add members, so it has no
@@ -74,14 +75,13 @@ pub(crate) struct InitArgs {
     /// detection takes less than a second longer. [default: depends on the preset, 2s for lan]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) patience: Option<Duration>,
-    /// Time within which a member that does not return is removed from all views. Clocks may differ by a sixteenth
-    /// of it, and by at most 10 minutes
-    /// [default: 24h, longer above 10,000 members]
+    /// Time within which a member that does not return is removed from all views. Clocks may differ
+    /// by a sixteenth of it, and by at most 10 minutes [default: 24h, longer above 10,000 members]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) lease: Option<Duration>,
-    /// Value rate, which limits how often members can change the key-value pairs that they publish. It is the most
-    /// traffic, in bytes per second, that all tolerated attackers together can cause at each member with such
-    /// changes. From 2000 to 1000000.
+    /// Value rate, which limits how often members can change the key-value pairs that they publish.
+    /// It is the most traffic, in bytes per second, that all tolerated attackers together can cause
+    /// at each member with such changes. From 2000 to 1000000.
     #[arg(long, value_name = "BYTES", default_value_t = ClusterSpec::default().values_rate)]
     pub(crate) values_rate: u32,
     /// Lifetime of member certificates. Agents renew them automatically. [default: 365d]

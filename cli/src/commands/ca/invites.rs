@@ -28,8 +28,8 @@ pub(crate) struct InviteArgs {
     /// The CA's directory.
     #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true, default_value = CA_DIR)]
     pub(crate) dir: PathBuf,
-    /// Number of members that can enrol with the invite. Anyone who holds the invite can add that many members.
-    /// That includes a compromised member that has enrolled with it.
+    /// Number of members that can enrol with the invite. Anyone who holds the invite can add that
+    /// many members. That includes a compromised member that has enrolled with it.
     #[arg(long, value_name = "COUNT", default_value_t = 1,
         value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) uses: u32,

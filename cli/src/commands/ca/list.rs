@@ -32,8 +32,8 @@ pub(crate) struct ListArgs {
     /// List only members that have not renewed since the root was rotated.
     #[arg(long, conflicts_with = "all")]
     pub(crate) previous_root: bool,
-    /// List only valid certificates whose member has left or has stopped checking in. An attacker could still use
-    /// such a certificate, so it counts towards the share of Byzantine members.
+    /// List only valid certificates whose member has left or has stopped checking in. An attacker
+    /// could still use such a certificate, so it counts towards the share of Byzantine members.
     #[arg(long)]
     pub(crate) unused: bool,
 }

@@ -84,8 +84,8 @@ impl TrustFile {
         self.rule.iter().map(source).collect()
     }
 
-    /// Fails if the cluster's URL is also trusted through another source. Each source's keys would then
-    /// satisfy the other's rules.
+    /// Fails if the cluster's URL is also trusted through another source. Each source's keys would
+    /// then satisfy the other's rules.
     fn check_cluster(&self, url: &str) -> anyhow::Result<()> {
         let has_rule = |issuer: &str| self.rule.iter().any(|rule| rule.issuer == issuer);
         if url != KUBERNETES && has_rule(KUBERNETES) && has_rule(url) {

@@ -37,9 +37,9 @@ pub(crate) struct RevokeArgs {
     /// The member's id, a prefix of it, or its attested name.
     #[arg(required_unless_present = "invite")]
     pub(crate) member: Option<String>,
-    /// Withdraw this invite, and revoke every member that it has admitted. `rule:ID` selects the members of a trust
-    /// rule instead; first remove that rule from its file. `unknown` selects the members whose invite or rule the
-    /// CA has lost in a restore.
+    /// Withdraw this invite, and revoke every member that it has admitted. `rule:ID` selects the
+    /// members of a trust rule instead; first remove that rule from its file. `unknown` selects the
+    /// members whose invite or rule the CA has lost in a restore.
     #[arg(long, value_name = "ID", conflicts_with_all = ["member", "unknown", "uninvite"])]
     pub(crate) invite: Option<String>,
     /// Reason to record in `ifrit ca log`.

@@ -42,7 +42,8 @@ pub(crate) struct RotateArgs {
     /// The CA's directory.
     #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true, default_value = CA_DIR)]
     pub(crate) dir: PathBuf,
-    /// Replace the key, and accept certificates from both keys for this long. 30d suits most clusters.
+    /// Replace the key, and accept certificates from both keys for this long. 30d suits most
+    /// clusters.
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) overlap: Option<Duration>,
     /// Kind of network. Also resets the patience to the preset's default. [default: unchanged]

@@ -59,8 +59,8 @@ pub(crate) struct ServeArgs {
     /// Print a config file containing all settings and exit.
     #[arg(long)]
     pub(crate) write_config: bool,
-    /// Validate the settings and the file of --trust, verify the database unless it is in use, and exit. Changes
-    /// nothing, so it also verifies a backup.
+    /// Validate the settings and the file of --trust, verify the database unless it is in use, and
+    /// exit. Changes nothing, so it also verifies a backup.
     #[arg(long, conflicts_with = "write_config")]
     pub(crate) check: bool,
     #[command(flatten)]

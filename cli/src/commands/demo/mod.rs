@@ -32,7 +32,8 @@ pub(crate) struct DemoArgs {
     #[arg(long, value_name = "COUNT", default_value_t = 8,
         value_parser = clap::value_parser!(u16).range(4..=64))]
     pub(crate) members: u16,
-    /// Random seed that selects the members that crash, are falsely accused and leave [default: random]
+    /// Random seed that selects the members that crash, are falsely accused and leave [default:
+    /// random]
     #[arg(long)]
     pub(crate) seed: Option<u64>,
 }

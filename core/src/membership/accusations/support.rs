@@ -1,9 +1,10 @@
 //! Prevents accused members from keeping each other skippable in a cycle (R3).
 //!
-//! A member stays skippable while an accusation against it is valid, which in turn requires the members that
-//! the accusation skips to be skippable. To rule out circular reasoning, members are numbered in the order in
-//! which they become skippable. That number is the member's *rank*. A valid accusation *supports* its accused
-//! only if all members that it skips have a lower rank or have left.
+//! A member stays skippable while an accusation against it is valid, which in turn requires the
+//! members that the accusation skips to be skippable. To rule out circular reasoning, members are
+//! numbered in the order in which they become skippable. That number is the member's *rank*. A
+//! valid accusation *supports* its accused only if all members that it skips have a lower rank or
+//! have left.
 //!
 //! For example, these accusations arrive one after another, and the first two time out:
 //!
@@ -13,20 +14,20 @@
 //! ring 2:  Erin accuses Carol, skipping Dave       valid, but does not support Carol
 //! ```
 //!
-//! A newcomer now lands between Alice and Carol on ring 0, which invalidates Alice's accusation. The other
-//! two would keep each other valid, although a member that received only those two would accept neither, so
-//! views would disagree. The ranks expose the cycle: Carol has no support, and Dave's depended on hers. Both
-//! cease to be skippable.
+//! A newcomer now lands between Alice and Carol on ring 0, which invalidates Alice's accusation.
+//! The other two would keep each other valid, although a member that received only those two would
+//! accept neither, so views would disagree. The ranks expose the cycle: Carol has no support, and
+//! Dave's depended on hers. Both cease to be skippable.
 //!
-//! If Dave also had an accusation against him that skips nobody, he would keep rank 2. Carol would then stay
-//! skippable with the new rank 3, supported by Erin's accusation.
+//! If Dave also had an accusation against him that skips nobody, he would keep rank 2. Carol would
+//! then stay skippable with the new rank 3, supported by Erin's accusation.
 
 use super::{Accusations, Context, Suspicion, skips::skipped_by};
 use crate::membership::{Ix, records::Records};
 use alloc::{collections::BTreeSet, vec::Vec};
 
-/// The provisional rank of a member whose support is in doubt. The member still counts as skippable, but no
-/// rank is higher, so an accusation that skips it supports nobody.
+/// The provisional rank of a member whose support is in doubt. The member still counts as
+/// skippable, but no rank is higher, so an accusation that skips it supports nobody.
 pub(super) const UNSUPPORTED: u64 = u64::MAX;
 
 impl Accusations {
@@ -40,14 +41,15 @@ impl Accusations {
         !is_supported(ix, suspicion, |other| rank_of(other) < Some(rank), records)
     }
 
-    /// Gives new ranks to the members whose support is in doubt, in an order in which each has support. Those
-    /// that fit into no such order cease to be skippable.
+    /// Gives new ranks to the members whose support is in doubt, in an order in which each has
+    /// support. Those that fit into no such order cease to be skippable.
     pub(super) fn recompute_support(&mut self, ctx: &mut Context<'_>) {
         mark!(R3Refound);
         let mut unsupported = self.withdraw_support(ctx.records);
 
-        // Each pass ranks the members that depend on nobody who is still in doubt, which may unblock others
-        // for the next pass. Members that depend only on each other are never reached.
+        // Each pass ranks the members that depend on nobody who is still in doubt, which may
+        // unblock others for the next pass. Members that depend only on each other are never
+        // reached.
         loop {
             let may_skip = |other| !unsupported.contains(&other);
             let has_support =
@@ -84,8 +86,8 @@ impl Accusations {
             let Some(suspicion) = self.suspicions.get_mut(&ix) else { continue };
             withdrawn.insert(ix);
 
-            // Only `end_joining` sets this rank in advance. It has every accusation re-evaluated, so the
-            // members that depend on this one have been found already.
+            // Only `end_joining` sets this rank in advance. It has every accusation re-evaluated,
+            // so the members that depend on this one have been found already.
             let previous = suspicion.rank.replace(UNSUPPORTED);
             if previous == Some(UNSUPPORTED) {
                 continue;

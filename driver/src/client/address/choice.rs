@@ -1,7 +1,8 @@
 //! Chooses which of the host's addresses to advertise.
 //!
-//! The routing table only gives a *guess*. That guess changes while a network interface is down, or when the host
-//! gains a floating address. An address is *proven* once a peer or the CA has reached the member there.
+//! The routing table only gives a *guess*. That guess changes while a network interface is down, or
+//! when the host gains a floating address. An address is *proven* once a peer or the CA has reached
+//! the member there.
 //!
 //! | situation | advertised address |
 //! |---|---|
@@ -9,9 +10,9 @@
 //! | the host still has the last proven address, and the CA has not failed to reach it since | that address |
 //! | otherwise | the guess |
 //!
-//! Peers may be on another interface than the guess, so the addresses that they use are advertised too. Service
-//! lookups return the first address, so they keep the order in which they were first used. A new address
-//! thus never displaces an earlier one that is still in use.
+//! Peers may be on another interface than the guess, so the addresses that they use are advertised
+//! too. Service lookups return the first address, so they keep the order in which they were first
+//! used. A new address thus never displaces an earlier one that is still in use.
 
 use ifrit_core::ADDRS_MAX;
 use std::net::IpAddr;

@@ -11,12 +11,13 @@ use ifrit_node::{Tags, pki::Identity};
 use std::{fmt, net::SocketAddr, path::PathBuf, time::Duration};
 use tracing::{Instrument, field::Empty};
 
-/// Configures and starts a member. Create a builder with `ifrit::builder()` or `ifrit_smol::builder()`.
+/// Configures and starts a member. Create a builder with `ifrit::builder()` or
+/// `ifrit_smol::builder()`.
 ///
-/// A member needs an *identity*: a private key, and a certificate from the cluster's certificate authority (CA).
-/// Usually you set a [`data_dir`](Self::data_dir) and an [`invite`](Self::invite). On its first start, the member
-/// *enrols*: it uses the invite to obtain a certificate from the CA. It stores the identity in the directory, and
-/// loads it from there on later starts.
+/// A member needs an *identity*: a private key, and a certificate from the cluster's certificate
+/// authority (CA). Usually you set a [`data_dir`](Self::data_dir) and an [`invite`](Self::invite).
+/// On its first start, the member *enrols*: it uses the invite to obtain a certificate from the CA.
+/// It stores the identity in the directory, and loads it from there on later starts.
 ///
 /// ```
 /// # use ifrit_driver::{Builder, Runtime};
@@ -26,8 +27,8 @@ use tracing::{Instrument, field::Empty};
 /// # Ok(()) }
 /// ```
 ///
-/// If you already have an identity, pass it to [`identity`](Self::identity). For a cluster without a CA, use
-/// [`open_cluster`](Self::open_cluster). All other settings have defaults.
+/// If you already have an identity, pass it to [`identity`](Self::identity). For a cluster without
+/// a CA, use [`open_cluster`](Self::open_cluster). All other settings have defaults.
 #[must_use = "a builder does nothing until `start()` is called"]
 pub struct Builder<R> {
     runtime: R,
@@ -84,7 +85,8 @@ impl<R: Runtime> Builder<R> {
         }
     }
 
-    /// Returns the runtime. Code that is generic over the runtime can use it to spawn tasks and to sleep.
+    /// Returns the runtime. Code that is generic over the runtime can use it to spawn tasks and to
+    /// sleep.
     ///
     /// ```
     /// # use {ifrit_driver::{*, error::*}, std::time::Duration};
@@ -110,24 +112,26 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Sets the directory in which the member keeps its state across restarts. Only one process can use the
-    /// directory at a time.
+    /// Sets the directory in which the member keeps its state across restarts. Only one process can
+    /// use the directory at a time.
     ///
-    /// The state consists of the member's identity, its last view of the cluster, and its *epoch*. The epoch is
-    /// like an incarnation number in SWIM, and must increase across restarts.
+    /// The state consists of the member's identity, its last view of the cluster, and its *epoch*.
+    /// The epoch is like an incarnation number in SWIM, and must increase across restarts.
     ///
-    /// Without a data directory, nothing is persisted. After a restart, the member then relies on its clock to pick
-    /// a higher epoch, and on its [seeds](Self::seed_addr) to rejoin.
+    /// Without a data directory, nothing is persisted. After a restart, the member then relies on
+    /// its clock to pick a higher epoch, and on its [seeds](Self::seed_addr) to rejoin.
     pub fn data_dir(mut self, dir: impl Into<PathBuf>) -> Self {
         self.source.dir = Some(dir.into());
         self
     }
 
-    /// Sets the invite with which the member obtains a certificate from the CA. `ifrit ca invite` creates invites. An empty string is ignored.
+    /// Sets the invite with which the member obtains a certificate from the CA. `ifrit ca invite`
+    /// creates invites. An empty string is ignored.
     ///
-    /// The member uses the invite only if [`Builder::data_dir`] holds no usable identity, or if the CA refuses to
-    /// renew the certificate. It is safe to leave the invite in the configuration, because a revoked member never
-    /// uses it. See [`obtain_identity`](crate::enrol::obtain_identity) for the details.
+    /// The member uses the invite only if [`Builder::data_dir`] holds no usable identity, or if the
+    /// CA refuses to renew the certificate. It is safe to leave the invite in the configuration,
+    /// because a revoked member never uses it. See
+    /// [`obtain_identity`](crate::enrol::obtain_identity) for the details.
     pub fn invite(mut self, invite: impl Into<String>) -> Self {
         let invite = invite.into();
         if !invite.is_empty() {
@@ -136,11 +140,11 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Enrols and renews with a token from the platform, such as a Kubernetes service account token, instead of an
-    /// invite.
+    /// Enrols and renews with a token from the platform, such as a Kubernetes service account
+    /// token, instead of an invite.
     ///
-    /// Requires [`Builder::data_dir`]. See [`obtain_identity_with_token`](crate::enrol::obtain_identity_with_token)
-    /// for the details.
+    /// Requires [`Builder::data_dir`]. See
+    /// [`obtain_identity_with_token`](crate::enrol::obtain_identity_with_token) for the details.
     pub fn token(mut self, token: ifrit_node::pki::PlatformToken) -> Self {
         self.source.ca = Some(token.ca.clone());
         self.source.join_method = Some(JoinMethod::Token(token));
@@ -157,32 +161,33 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Sets whether the member renews its certificate, and polls the CA for revocations. Enabled by default if the
-    /// CA's address is known.
+    /// Sets whether the member renews its certificate, and polls the CA for revocations. Enabled by
+    /// default if the CA's address is known.
     ///
-    /// The member renews its certificate after half to two thirds of the certificate's lifetime. To renew manually,
-    /// see [`Client::set_certificate`].
+    /// The member renews its certificate after half to two thirds of the certificate's lifetime. To
+    /// renew manually, see [`Client::set_certificate`].
     pub fn renew(mut self, enabled: bool) -> Self {
         self.renew = enabled;
         self
     }
 
-    /// Joins an *open cluster*, which has no CA. Anyone who has the cluster's root certificate `root` (PEM) can
-    /// join it.
+    /// Joins an *open cluster*, which has no CA. Anyone who has the cluster's root certificate
+    /// `root` (PEM) can join it.
     ///
     /// An open cluster offers **no protection** against Byzantine members; see
-    /// [`create_open_cluster`](crate::enrol::create_open_cluster). With a [`Builder::data_dir`], the member keeps
-    /// its identity across restarts.
+    /// [`create_open_cluster`](crate::enrol::create_open_cluster). With a [`Builder::data_dir`],
+    /// the member keeps its identity across restarts.
     pub fn open_cluster(mut self, root: impl Into<Vec<u8>>) -> Self {
         self.source.join_method = Some(JoinMethod::Open(root.into()));
         self
     }
 
-    /// Sets the UDP address to listen on. Defaults to `0.0.0.0:0`, or to `[::]:0` on a host without a default
-    /// route for IPv4.
+    /// Sets the UDP address to listen on. Defaults to `0.0.0.0:0`, or to `[::]:0` on a host without
+    /// a default route for IPv4.
     ///
-    /// Port 0 picks a free port; see [`Client::local_addr`]. With a [`Builder::data_dir`], the member first tries
-    /// the port that it had before its restart, so that peers find it at the address that they remember.
+    /// Port 0 picks a free port; see [`Client::local_addr`]. With a [`Builder::data_dir`], the
+    /// member first tries the port that it had before its restart, so that peers find it at the
+    /// address that they remember.
     pub fn bind(mut self, addr: SocketAddr) -> Self {
         self.bind = Some(addr);
         self
@@ -192,8 +197,8 @@ impl<R: Runtime> Builder<R> {
     /// called up to [`ADDRS_MAX`](ifrit_core::ADDRS_MAX) times. Port 0 is replaced with the
     /// listening port.
     ///
-    /// By default, a member that listens on all interfaces advertises the local address that routes to the CA or to
-    /// a seed. If that address changes, the member advertises the new address.
+    /// By default, a member that listens on all interfaces advertises the local address that routes
+    /// to the CA or to a seed. If that address changes, the member advertises the new address.
     pub fn advertise(mut self, addr: SocketAddr) -> Self {
         self.advertise.push(addr);
         self
@@ -212,8 +217,9 @@ impl<R: Runtime> Builder<R> {
 
     /// Adds a *seed*: the address (`host:port`) of a member to join through.
     ///
-    /// A host name is resolved again on every attempt. You can add up to [`SEEDS_MAX`](ifrit_core::SEEDS_MAX)
-    /// seeds. The member uses them in addition to the addresses that the CA supplies.
+    /// A host name is resolved again on every attempt. You can add up to
+    /// [`SEEDS_MAX`](ifrit_core::SEEDS_MAX) seeds. The member uses them in addition to the
+    /// addresses that the CA supplies.
     ///
     /// A new member with neither seeds nor a [CA](Self::ca) assumes that it is the first member of
     /// its cluster.
@@ -230,8 +236,8 @@ impl<R: Runtime> Builder<R> {
 
     /// Declares a name, such as `web-1`, which all members see as `declared_name`.
     ///
-    /// A member can declare any name, so a declared name proves nothing, unlike the name in a certificate. See
-    /// [`Tags`].
+    /// A member can declare any name, so a declared name proves nothing, unlike the name in a
+    /// certificate. See [`Tags`].
     pub fn declared_name(mut self, name: impl Into<String>) -> Self {
         self.tags = self.tags.declared_name(name);
         self
@@ -250,14 +256,17 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Offers a service instance from the start, as part of the first values that the member publishes.
+    /// Offers a service instance from the start, as part of the first values that the member
+    /// publishes.
     ///
-    /// Use this method to keep an instance discoverable across a quick restart. The restart must take less than the
-    /// cluster's *patience*, which is the longest pause that a member can take without being reported down.
+    /// Use this method to keep an instance discoverable across a quick restart. The restart must
+    /// take less than the cluster's *patience*, which is the longest pause that a member can take
+    /// without being reported down.
     ///
-    /// If [`Services::register`](super::discovery::Services::register) would reject the instance, the member logs a
-    /// warning. If the only reason is that the member lacks a role or an address, the instance is published anyway.
-    /// Other members then accept the instance once the member has that role or address.
+    /// If [`Services::register`](super::discovery::Services::register) would reject the instance,
+    /// the member logs a warning. If the only reason is that the member lacks a role or an address,
+    /// the instance is published anyway. Other members then accept the instance once the member has
+    /// that role or address.
     #[cfg(feature = "discovery")]
     pub fn offer(mut self, service: ServiceDefinition, health: Health) -> Self {
         self.instances.push((service, health));
@@ -278,35 +287,36 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Sets whether the member also receives the broadcasts that were sent up to ten minutes before its first
-    /// start.
+    /// Sets whether the member also receives the broadcasts that were sent up to ten minutes before
+    /// its first start.
     ///
-    /// Disabled by default, because the member would otherwise act on outdated commands, such as a broadcast
-    /// `flush`.
+    /// Disabled by default, because the member would otherwise act on outdated commands, such as a
+    /// broadcast `flush`.
     pub fn broadcast_history(mut self, enabled: bool) -> Self {
         self.broadcast_history = enabled;
         self
     }
 
-    /// Sets whether the member starts as draining, so that it owns no keys until you call [`Client::set_draining`],
-    /// unless all members are draining. Disabled by default.
+    /// Sets whether the member starts as draining, so that it owns no keys until you call
+    /// [`Client::set_draining`], unless all members are draining. Disabled by default.
     pub fn draining(mut self, is_draining: bool) -> Self {
         self.is_draining = is_draining;
         self
     }
 
-    /// Sets whether the member [drains](Client::set_draining) itself while the paths to all of its peers lose most
-    /// packets. It then reports [`Problem::SelfDrained`](crate::Problem::SelfDrained). Enabled by default.
+    /// Sets whether the member [drains](Client::set_draining) itself while the paths to all of its
+    /// peers lose most packets. It then reports
+    /// [`Problem::SelfDrained`](crate::Problem::SelfDrained). Enabled by default.
     pub fn drain_when_lossy(mut self, enabled: bool) -> Self {
         self.drains_when_lossy = enabled;
         self
     }
 
-    /// Sets the interval between rounds of the application's [gossip](Client::set_gossip). The interval does not
-    /// affect the membership protocol.
+    /// Sets the interval between rounds of the application's [gossip](Client::set_gossip). The
+    /// interval does not affect the membership protocol.
     ///
-    /// The minimum is 10 ms. The default is the cluster's *gossip time*, which is the time allowed for gossip to
-    /// reach all members (0.9 s on a LAN).
+    /// The minimum is 10 ms. The default is the cluster's *gossip time*, which is the time allowed
+    /// for gossip to reach all members (0.9 s on a LAN).
     pub fn gossip_interval(mut self, interval: Duration) -> Self {
         self.gossip_interval = Some(interval);
         self
@@ -314,20 +324,23 @@ impl<R: Runtime> Builder<R> {
 
     /// Sets whether the member's event loop runs on the caller's runtime. Disabled by default.
     ///
-    /// **By default, the event loop has its own thread**, and only handlers run on the caller's runtime. The member
-    /// stays live however busy or blocked the application is. If its handlers cannot start, it reports
-    /// [`Problem::RuntimeBlocked`](super::Problem::RuntimeBlocked).
+    /// **By default, the event loop has its own thread**, and only handlers run on the caller's
+    /// runtime. The member stays live however busy or blocked the application is. If its handlers
+    /// cannot start, it reports [`Problem::RuntimeBlocked`](super::Problem::RuntimeBlocked).
     ///
-    /// Three things can still stall an event loop that has its own thread. The member reports a stall as
-    /// [`Notice::Stalled`](super::Notice::Stalled).
+    /// Three things can still stall an event loop that has its own thread. The member reports a
+    /// stall as [`Notice::Stalled`](super::Notice::Stalled).
     ///
     /// - A CPU quota on the whole process.
-    /// - A slow closure that runs on the event loop; see [`Diagnostics::query`](crate::client::diagnostics::Diagnostics::query) and [`Diagnostics::wait_for`](crate::client::diagnostics::Diagnostics::wait_for).
+    /// - A slow closure that runs on the event loop; see
+    ///   [`Diagnostics::query`](crate::client::diagnostics::Diagnostics::query) and
+    ///   [`Diagnostics::wait_for`](crate::client::diagnostics::Diagnostics::wait_for).
     /// - A `tracing` subscriber that blocks.
     ///
-    /// Enable this option for tests with paused time, or to run many members in one process. Any task that blocks
-    /// the runtime then also stalls the member. Peers report the member down if the stall is longer than the
-    /// cluster's *patience*, which is the longest pause that they tolerate.
+    /// Enable this option for tests with paused time, or to run many members in one process. Any
+    /// task that blocks the runtime then also stalls the member. Peers report the member down if
+    /// the stall is longer than the cluster's *patience*, which is the longest pause that they
+    /// tolerate.
     pub fn single_runtime(mut self, enabled: bool) -> Self {
         self.is_single_runtime = enabled;
         self
@@ -338,15 +351,15 @@ impl<R: Runtime> Builder<R> {
     /// The trace holds every input to the protocol core, and a digest of the core's outputs; see
     /// [`ifrit_core::recorder`].
     ///
-    /// **Keep the file secret.** It contains certificates, addresses, tags, values and **the payloads of one-way
-    /// messages**, but no private key. An attacker who can read the file while it is being written can hide another
-    /// member's crash from this member. In an open cluster, anyone who has a copy of the file can join. The file is
-    /// created with mode 0600.
+    /// **Keep the file secret.** It contains certificates, addresses, tags, values and **the
+    /// payloads of one-way messages**, but no private key. An attacker who can read the file while
+    /// it is being written can hide another member's crash from this member. In an open cluster,
+    /// anyone who has a copy of the file can join. The file is created with mode 0600.
     ///
-    /// Each start of the member begins a new file. Earlier traces are renamed to `PATH.1`, `PATH.2` and so on, and
-    /// the oldest are deleted to stay within [`Limits::record_bytes`]. Recording stops when the current trace fills
-    /// half of that limit. The oldest part of a trace cannot be dropped instead, because a replay needs the trace
-    /// from its beginning.
+    /// Each start of the member begins a new file. Earlier traces are renamed to `PATH.1`, `PATH.2`
+    /// and so on, and the oldest are deleted to stay within [`Limits::record_bytes`]. Recording
+    /// stops when the current trace fills half of that limit. The oldest part of a trace cannot be
+    /// dropped instead, because a replay needs the trace from its beginning.
     ///
     /// Recording never blocks the member. If the disk is too slow or full, the trace is truncated
     /// and a message is logged.
@@ -361,11 +374,12 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Makes [`Builder::start`] retry after a [transient](StartError::is_transient) error, such as an unreachable
-    /// CA, a wrong clock or a full disk. By default, `start` returns the first error.
+    /// Makes [`Builder::start`] retry after a [transient](StartError::is_transient) error, such as
+    /// an unreachable CA, a wrong clock or a full disk. By default, `start` returns the first
+    /// error.
     ///
-    /// With this option, `start` tries again every few seconds, without a limit. It calls `on_error` after each
-    /// transient error.
+    /// With this option, `start` tries again every few seconds, without a limit. It calls
+    /// `on_error` after each transient error.
     ///
     /// ```
     /// # fn configure<R: ifrit_driver::Runtime>(builder: ifrit_driver::Builder<R>) -> ifrit_driver::Builder<R> {
@@ -386,8 +400,9 @@ impl<R: Runtime> Builder<R> {
     /// directory are released.
     ///
     /// # Cancel safety
-    /// If this method is cancelled, the member may still enrol in the background, and then releases its data
-    /// directory. The next start with that directory waits until the directory is released.
+    /// If this method is cancelled, the member may still enrol in the background, and then releases
+    /// its data directory. The next start with that directory waits until the directory is
+    /// released.
     pub async fn start(self) -> Result<Client, StartError> {
         // Use the error level so that the span is enabled whenever any of its events is. The field
         // is called `label` because JSON output uses `name` for the span name.
@@ -399,11 +414,12 @@ impl<R: Runtime> Builder<R> {
     /// Like [`Builder::start`], but the member neither sends nor receives anything until you call
     /// [`Client::announce`].
     ///
-    /// Use this method if you need the [`Client`] in order to create your handlers. Register the handlers before
-    /// you announce the member, so that no peer finds the member without them.
+    /// Use this method if you need the [`Client`] in order to create your handlers. Register the
+    /// handlers before you announce the member, so that no peer finds the member without them.
     ///
-    /// Before the announcement, requests and streams fail with `UnknownMember`, and messages and broadcasts wait.
-    /// [`Client::leave`] only stops the member, because no peer knows that it has started.
+    /// Before the announcement, requests and streams fail with `UnknownMember`, and messages and
+    /// broadcasts wait. [`Client::leave`] only stops the member, because no peer knows that it has
+    /// started.
     ///
     /// ```
     /// # use ifrit_driver::{Builder, Handlers, Runtime};

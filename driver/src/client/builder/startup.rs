@@ -46,13 +46,14 @@ use tracing::{Instrument, Span, field::display};
 /// Interval between checks of a data directory that another member of this process is releasing.
 const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Time to wait for a port or a directory that is in use. An idle member whose last client was dropped releases
-/// both much sooner.
+/// Time to wait for a port or a directory that is in use. An idle member whose last client was
+/// dropped releases both much sooner.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Delay before a start is repeated after a transient error.
 const START_RETRY: Duration = Duration::from_secs(3);
-/// Delay after a refusal by the CA. It is longer, because a refusal counts against the source address's rate limit.
+/// Delay after a refusal by the CA. It is longer, because a refusal counts against the source
+/// address's rate limit.
 const REFUSAL_RETRY: Duration = Duration::from_secs(15);
 
 impl<R: Runtime> Builder<R> {
@@ -63,8 +64,8 @@ impl<R: Runtime> Builder<R> {
             return Err(StartError::no_runtime());
         }
 
-        // With isolation, the member is prepared on its own thread, so that its socket and timers belong to that
-        // thread's executor.
+        // With isolation, the member is prepared on its own thread, so that its socket and timers
+        // belong to that thread's executor.
         let Some(isolation) = runtime.isolation().filter(|_| !self.is_single_runtime) else {
             let prepared = self.prepare(span, None).await?;
             runtime.spawn(prepared.event_loop.in_current_span());
@@ -110,7 +111,8 @@ impl<R: Runtime> Builder<R> {
             record_bytes: limits.record_bytes,
             renew: self.renew,
         };
-        // Without the box, the compiler cannot prove that a start is `Send` (rust-lang/rust#100013).
+        // Without the box, the compiler cannot prove that a start is `Send`
+        // (rust-lang/rust#100013).
         let resources = plan.wait_for_resources(&runtime, &clock, self.on_transient_error).boxed();
         let Resources { socket, local_addr, address, loaded, trace } = resources.await?;
         let Loaded { identity, store, mut state, addrs } = loaded;
@@ -251,7 +253,8 @@ impl Plan {
         }
     }
 
-    /// Locks the directory, binds the socket and obtains the identity. Holds nothing after an error.
+    /// Locks the directory, binds the socket and obtains the identity. Holds nothing after an
+    /// error.
     async fn acquire<R: Runtime>(
         self,
         runtime: &R,
@@ -353,7 +356,8 @@ struct BoundSocket<S> {
     new_port: Option<u16>,
 }
 
-/// Binds the member's socket. For port 0, it first tries the port that the member had before its restart.
+/// Binds the member's socket. For port 0, it first tries the port that the member had before its
+/// restart.
 async fn bind_socket<R: Runtime>(
     runtime: &R,
     addr: SocketAddr,
@@ -389,9 +393,9 @@ async fn bind_when_free<R: Runtime>(runtime: &R, addr: SocketAddr) -> io::Result
 
 /// Opens and locks a data directory. Also returns the port that the member had before its restart.
 ///
-/// Waits while another member of this process holds the lock. A member stops in the background if its last client
-/// was dropped or its start was cancelled. Such a member may not have written its process id yet, so this function
-/// also waits briefly for any other holder.
+/// Waits while another member of this process holds the lock. A member stops in the background if
+/// its last client was dropped or its start was cancelled. Such a member may not have written its
+/// process id yet, so this function also waits briefly for any other holder.
 async fn open_when_free(
     runtime: &impl Runtime,
     dir: &Path,
@@ -515,8 +519,8 @@ impl StateSource {
         // process repeatedly.
         identity.check_dates(now)?;
 
-        // The first reservation of epochs must be on disk before the member sends anything, so that epochs never
-        // repeat (R19). Later saves run in the background.
+        // The first reservation of epochs must be on disk before the member sends anything, so that
+        // epochs never repeat (R19). Later saves run in the background.
         if let Some(store) = &mut store {
             store.reserve(clock.now().wall)?;
         }

@@ -16,12 +16,12 @@ const CUT_OFF_RATIO: usize = 4;
 /// Minimum number of lost or expired peers that point to a wider fault. A single loss is most
 /// likely that peer's own fault.
 const CUT_OFF_MIN: usize = 2;
-/// Time after which a lost peer is assumed to be dead, provided that some other peer is live. Without this limit, a
-/// member of a cluster that has really shrunk would stay cut off.
+/// Time after which a lost peer is assumed to be dead, provided that some other peer is live.
+/// Without this limit, a member of a cluster that has really shrunk would stay cut off.
 const LOST_RETENTION: Duration = Duration::from_secs(15 * 60);
 
-/// Expiries count as one mass expiry until this long after the last of them. If ephemeral certificates cannot be
-/// renewed, their expiries are spread over half an hour.
+/// Expiries count as one mass expiry until this long after the last of them. If ephemeral
+/// certificates cannot be renewed, their expiries are spread over half an hour.
 const EXPIRY_RETENTION: Duration = Duration::from_secs(3600);
 
 /// How far a [`Catalog`] can be trusted. Displays as a sentence.
@@ -29,24 +29,27 @@ const EXPIRY_RETENTION: Duration = Duration::from_secs(3600);
 pub enum Completeness {
     /// Any instance may be missing from the catalog.
     ///
-    /// The member is not [ready](crate::Snapshot::is_ready), or does not have
-    /// [all values](crate::values::Values::complete) yet, or [most peers have expired](Catalog::is_mass_expiry).
+    /// The member is not [ready](crate::Snapshot::is_ready), or does not have [all
+    /// values](crate::values::Values::complete) yet, or [most peers have
+    /// expired](Catalog::is_mass_expiry).
     #[default]
     Incomplete,
-    /// This member may be isolated from the cluster, so peers that appear to be down may be running.
+    /// This member may be isolated from the cluster, so peers that appear to be down may be
+    /// running.
     ///
-    /// If a lookup finds no passing instance, it therefore returns the instances that last passed, as
-    /// [`Health::Stale`].
+    /// If a lookup finds no passing instance, it therefore returns the instances that last passed,
+    /// as [`Health::Stale`].
     ///
-    /// A member is cut off if it has no link. It is also cut off if at least four fifths of its peers, and at least
-    /// two peers, went silent together. For that count:
+    /// A member is cut off if it has no link. It is also cut off if at least four fifths of its
+    /// peers, and at least two peers, went silent together. For that count:
     ///
     /// - Peers that have not rebutted an accusation count as silent once at least one peer is down.
     /// - Ephemeral peers, which have short-lived certificates, count only if no peer is left.
     ///
     /// Silent peers cease to count after 15 minutes, unless no peer is left.
     CutOff,
-    /// The catalog has all of the cluster's instances, apart from changes that are still propagating.
+    /// The catalog has all of the cluster's instances, apart from changes that are still
+    /// propagating.
     Complete,
 }
 
@@ -78,22 +81,23 @@ pub struct Catalog {
 struct Entry {
     version: u64,
     instances: Vec<Arc<Instance>>,
-    /// The instances that are returned only if no other passes, as they then appear: those of draining members and,
-    /// while this member is cut off, those that last passed.
+    /// The instances that are returned only if no other passes, as they then appear: those of
+    /// draining members and, while this member is cut off, those that last passed.
     fallbacks: BTreeMap<MemberId, Instance>,
 }
 
 impl Catalog {
-    /// Returns how far this snapshot can be trusted. Check it before you act on the absence of an instance.
+    /// Returns how far this snapshot can be trusted. Check it before you act on the absence of an
+    /// instance.
     pub fn completeness(&self) -> Completeness {
         self.completeness
     }
 
-    /// Returns `true` if the catalog is incomplete because most peers have expired together. An outage of the CA or
-    /// of a token issuer can cause that.
+    /// Returns `true` if the catalog is incomplete because most peers have expired together. An
+    /// outage of the CA or of a token issuer can cause that.
     ///
-    /// A mass expiry ends when half as many peers as before are live, when the expired peers are revoked, or after
-    /// an hour.
+    /// A mass expiry ends when half as many peers as before are live, when the expired peers are
+    /// revoked, or after an hour.
     pub fn is_mass_expiry(&self) -> bool {
         self.is_mass_expiry
     }
@@ -103,17 +107,18 @@ impl Catalog {
         self.services.keys().map(String::as_str)
     }
 
-    /// Returns the instances of a service, of any health, sorted by member id. An instance that is down
-    /// is omitted if another member has taken over its address.
+    /// Returns the instances of a service, of any health, sorted by member id. An instance that is
+    /// down is omitted if another member has taken over its address.
     pub fn instances(&self, name: &str) -> impl Iterator<Item = &Instance> + use<'_> {
         self.select(name, |_| true)
     }
 
     /// Like [`Catalog::instances`], but returns only those that match `filter`.
     ///
-    /// Prefer this method to filtering the result of `instances`, for example by tag. If no *matching* instance
-    /// passes, it falls back to the instances of draining members, and to those that last passed while this member is
-    /// [cut off](Completeness::CutOff). With a later filter, a passing instance that does not match would prevent that fallback.
+    /// Prefer this method to filtering the result of `instances`, for example by tag. If no
+    /// *matching* instance passes, it falls back to the instances of draining members, and to those
+    /// that last passed while this member is [cut off](Completeness::CutOff). With a later filter,
+    /// a passing instance that does not match would prevent that fallback.
     pub fn select<F: Fn(&Instance) -> bool>(
         &self,
         name: &str,
@@ -166,7 +171,8 @@ impl Catalog {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Presence {
     Live,
-    /// Live, but accused. If the member is correct and reachable, it rebuts the accusation before `overdue_at`.
+    /// Live, but accused. If the member is correct and reachable, it rebuts the accusation before
+    /// `overdue_at`.
     Accused {
         overdue_at: Mono,
     },
@@ -391,7 +397,8 @@ impl Indexer {
         }
     }
 
-    /// Returns `true` if the state of some peer is uncertain, so that it matters whether there is any link.
+    /// Returns `true` if the state of some peer is uncertain, so that it matters whether there is
+    /// any link.
     pub(super) fn has_doubts(&self) -> bool {
         !self.lost.since.is_empty() || !self.overdue.is_empty()
     }
@@ -497,14 +504,15 @@ impl Indexer {
             self.silent.insert(id);
         }
 
-        // Peers go down one by one, so the silent peers count too. Otherwise the services of the first peers to go
-        // down would be empty until the other peers follow. Accusations alone prove nothing, however, because an
-        // attacker can repeat them after each rebuttal.
+        // Peers go down one by one, so the silent peers count too. Otherwise the services of the
+        // first peers to go down would be empty until the other peers follow. Accusations alone
+        // prove nothing, however, because an attacker can repeat them after each rebuttal.
         let PeerCounts { healthy, silent, lost } = self.count_peers();
         let has_lost_most = lost > 0 && lost + silent >= CUT_OFF_MIN.max(CUT_OFF_RATIO * healthy);
         self.is_cut_off = has_lost_most || (!local.has_link && self.has_doubts());
 
-        // Which instances are stale depends on whether this member is cut off, and on the lost peers.
+        // Which instances are stale depends on whether this member is cut off, and on the lost
+        // peers.
         if self.is_cut_off != was_cut_off || (self.is_cut_off && has_forgotten_peers) {
             self.changed.extend(self.claims.keys().cloned());
         }
@@ -620,8 +628,8 @@ impl Indexer {
             fallbacks.contains_key(&instance.member) || !self.hidden.contains(&instance.member)
         });
 
-        // An instance that is down is omitted if another instance has its address. Live instances take precedence,
-        // and then stale instances.
+        // An instance that is down is omitted if another instance has its address. Live instances
+        // take precedence, and then stale instances.
         down.sort_by_key(|instance| !fallbacks.contains_key(&instance.member));
         let mut taken_addrs: BTreeSet<_> =
             instances.iter().flat_map(|instance| &instance.addrs).copied().collect();

@@ -1,5 +1,5 @@
-//! Service discovery: members offer instances of services, and look them up locally. Requires the feature
-//! `discovery`. Start with [`Services`].
+//! Service discovery: members offer instances of services, and look them up locally. Requires the
+//! feature `discovery`. Start with [`Services`].
 
 mod catalog;
 mod services;

@@ -45,19 +45,20 @@ impl Client {
 /// ```
 ///
 /// # Roles
-/// **Other members accept an instance only if its member's certificate has a role with the service's name, or the
-/// role `*`.** Every member checks this itself. In an open cluster, any member can offer any service. A member that
-/// has the role can still lie about its own health and address.
+/// **Other members accept an instance only if its member's certificate has a role with the
+/// service's name, or the role `*`.** Every member checks this itself. In an open cluster, any
+/// member can offer any service. A member that has the role can still lie about its own health and
+/// address.
 ///
 /// # Publishing
 /// The application checks its own health, and reports it with [`Services::register`].
 ///
-/// A member publishes its instances as [values](crate::values::Values), with keys under `ifrit/`. Changes count
-/// against the rate limit of values, except that a change from [`Health::Passing`] to any other health is published
-/// at once.
+/// A member publishes its instances as [values](crate::values::Values), with keys under `ifrit/`.
+/// Changes count against the rate limit of values, except that a change from [`Health::Passing`] to
+/// any other health is published at once.
 ///
-/// Like other values, instances do not survive a restart, unless the member [offers](crate::Builder::offer) them
-/// from its start.
+/// Like other values, instances do not survive a restart, unless the member
+/// [offers](crate::Builder::offer) them from its start.
 #[derive(Clone, Copy, Debug)]
 pub struct Services<'a>(&'a Client);
 
@@ -74,8 +75,8 @@ pub enum LookupError {
 }
 
 impl Services<'_> {
-    /// Offers an instance, replacing this member's instance of the same name and port. Call it again whenever
-    /// the health changes. Repeating a registration causes no traffic.
+    /// Offers an instance, replacing this member's instance of the same name and port. Call it
+    /// again whenever the health changes. Repeating a registration causes no traffic.
     ///
     /// # Errors
     /// Fails without any change if the definition is invalid, this member's roles do not permit
@@ -117,9 +118,10 @@ impl Services<'_> {
 
     /// Returns the passing instances of a service, including this member's, sorted by member id.
     ///
-    /// This method scans all members on the event loop. To choose an instance for each request, read the latest
-    /// snapshot of a [watch](Services::watch) instead. A watch also keeps the last passing instances while this
-    /// member is [cut off](Completeness::CutOff), and it notices a [mass expiry](Catalog::is_mass_expiry).
+    /// This method scans all members on the event loop. To choose an instance for each request,
+    /// read the latest snapshot of a [watch](Services::watch) instead. A watch also keeps the last
+    /// passing instances while this member is [cut off](Completeness::CutOff), and it notices a
+    /// [mass expiry](Catalog::is_mass_expiry).
     ///
     /// # Errors
     /// Returns [`LookupError::Incomplete`] instead of a list that may lack instances.
@@ -382,8 +384,8 @@ impl ServiceWatch {
         Some(())
     }
 
-    /// Returns the last known sequence number of the revocation lists, if the watch must poll for a new list.
-    /// Revoking a member that has expired causes no event, but it can end a mass expiry.
+    /// Returns the last known sequence number of the revocation lists, if the watch must poll for a
+    /// new list. Revoking a member that has expired causes no event, but it can end a mass expiry.
     fn watched_revocations(&self) -> Option<u64> {
         let local = self.local.filter(|_| self.indexer.expired().next().is_some());
         local.map(|local| local.revocations)

@@ -71,7 +71,8 @@ pub(crate) struct Disseminator {
     ring_neighbours: BTreeSet<MemberId>,
     refresh_at: Mono,
     draining: Option<Draining>,
-    /// The first broadcast of each series that was delivered, but that the application has not processed.
+    /// The first broadcast of each series that was delivered, but that the application has not
+    /// processed.
     unprocessed: BTreeMap<SeriesId, u64>,
     signer: AppSigner,
     gossip_time: Duration,

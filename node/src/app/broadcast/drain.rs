@@ -1,11 +1,14 @@
-//! Keeps broadcasts from being lost when their author stops, or delivered twice when a receiver restarts.
+//! Keeps broadcasts from being lost when their author stops, or delivered twice when a receiver
+//! restarts.
 //!
-//! Before an author stops, it asks its ring neighbours to *confirm* how far they have delivered each of its
-//! series. A Byzantine neighbour could confirm a broadcast and never forward it, so each broadcast needs
-//! [`Quorum::contacts`] confirmations. Only the neighbours that need the broadcast count, which excludes
-//! those that first started after it was sent. If there are fewer such neighbours, all of them must confirm.
+//! Before an author stops, it asks its ring neighbours to *confirm* how far they have delivered
+//! each of its series. A Byzantine neighbour could confirm a broadcast and never forward it, so
+//! each broadcast needs [`Quorum::contacts`] confirmations. Only the neighbours that need the
+//! broadcast count, which excludes those that first started after it was sent. If there are fewer
+//! such neighbours, all of them must confirm.
 //!
-//! For example, Alice has sent `0..10`, and requires two confirmations. Dave started after broadcast 5:
+//! For example, Alice has sent `0..10`, and requires two confirmations. Dave started after
+//! broadcast 5:
 //!
 //! ```text
 //! broadcast         0 1 2 3 4 5 6 7 8 9
@@ -16,8 +19,8 @@
 //!
 //! Three broadcasts remain unconfirmed: 4, 5 and 9.
 //!
-//! As a receiver, a member saves its *position* in each series, which is the next sequence number to deliver.
-//! [`BroadcastState::restore`] resumes from these positions after a restart.
+//! As a receiver, a member saves its *position* in each series, which is the next sequence number
+//! to deliver. [`BroadcastState::restore`] resumes from these positions after a restart.
 
 use super::{
     BroadcastState, RESTART_GAP_GOSSIP_TIMES,
@@ -42,8 +45,8 @@ pub(super) struct Published {
     /// broadcast is handed over once some neighbour has confirmed it, or if there was no other
     /// member.
     handed_over: (u64, Mono),
-    /// The broadcasts below this sequence number were handed over so long ago that they need no further
-    /// confirmation (see [`BroadcastState::settle`]).
+    /// The broadcasts below this sequence number were handed over so long ago that they need no
+    /// further confirmation (see [`BroadcastState::settle`]).
     settled: u64,
 }
 
@@ -53,7 +56,8 @@ impl Published {
         sequence >= self.uploaded
     }
 
-    /// Returns `true` if some neighbour has confirmed the broadcast, or if there was no other member.
+    /// Returns `true` if some neighbour has confirmed the broadcast, or if there was no other
+    /// member.
     pub(super) fn is_handed_over(&self, sequence: u64) -> bool {
         let (handed_over_end, _) = self.handed_over;
         sequence < handed_over_end
@@ -64,8 +68,8 @@ impl Published {
     fn unconfirmed(&self, stored: Range<u64>, confirmed: &[Range<u64>], quorum: &Quorum) -> usize {
         let (handed_over_end, _) = self.handed_over;
 
-        // Split the series wherever a neighbour's range starts, so that the same neighbours need all
-        // broadcasts of a part. The parts in the module's example are `0..6` and `6..10`.
+        // Split the series wherever a neighbour's range starts, so that the same neighbours need
+        // all broadcasts of a part. The parts in the module's example are `0..6` and `6..10`.
         let starts = confirmed.iter().map(|range| range.start);
         let bounds: BTreeSet<_> = starts.chain([0, stored.end]).collect();
 
@@ -81,7 +85,8 @@ impl Published {
                 Some(&position) => position.max(self.settled),
                 // No neighbour needs these broadcasts, and there is no other member.
                 None if quorum.peers <= confirmed.len() => end,
-                // No neighbour is left to ask, as when a whole cluster stops. Earlier confirmations must do.
+                // No neighbour is left to ask, as when a whole cluster stops. Earlier confirmations
+                // must do.
                 None if confirmed.is_empty() => handed_over_end,
                 // No neighbour needs them, but another member may. Count those that are still
                 // stored and were never handed over.
@@ -127,8 +132,8 @@ impl BroadcastState {
         }
     }
 
-    /// Records that the cluster has no other member, so that members that join later need none of the
-    /// broadcasts sent so far.
+    /// Records that the cluster has no other member, so that members that join later need none of
+    /// the broadcasts sent so far.
     pub(crate) fn on_alone(&mut self, now: Mono) {
         for (series_id, published) in &mut self.published {
             let (stored, _) = self.store.range(*series_id);
@@ -169,8 +174,8 @@ impl BroadcastState {
         // The cap keeps a peer from confirming broadcasts that have not been sent yet.
         peer.confirmed.insert(series_id, next.min(stored.end));
 
-        // A neighbour that started recently confirms only the end of the series. That must not count as a
-        // handover of earlier broadcasts that are still stored.
+        // A neighbour that started recently confirms only the end of the series. That must not
+        // count as a handover of earlier broadcasts that are still stored.
         let confirmed = peer.confirmed(series_id, &self.store);
         let (handed_over_end, _) = published.handed_over;
         if confirmed.contains(&handed_over_end.max(stored.start)) {
@@ -208,9 +213,9 @@ impl BroadcastState {
         self.store.positions().filter(is_own).flat_map(encode)
     }
 
-    /// Encodes positions that are moved back to `next`, so that broadcasts that the application has not
-    /// processed are delivered again after a restart. Like [`Self::own_positions`], these replace earlier
-    /// positions.
+    /// Encodes positions that are moved back to `next`, so that broadcasts that the application has
+    /// not processed are delivered again after a restart. Like [`Self::own_positions`], these
+    /// replace earlier positions.
     pub(crate) fn rewound_positions(
         &self,
         next: &BTreeMap<SeriesId, u64>,
@@ -247,8 +252,8 @@ impl BroadcastState {
         self.first_start = first_start;
         self.restored_at = now;
         if !saved.is_empty() {
-            // The first neighbours may have restarted too, and lost their stored broadcasts. Allow time for
-            // more links to come up before reporting any broadcast as missed.
+            // The first neighbours may have restarted too, and lost their stored broadcasts. Allow
+            // time for more links to come up before reporting any broadcast as missed.
             self.gaps_until = now.mono + self.gossip_time * RESTART_GAP_GOSSIP_TIMES;
         }
         if !wants_history {
@@ -256,7 +261,8 @@ impl BroadcastState {
             self.since = Stamp::at(now.mono).earlier_by(age);
         }
 
-        // A later entry for a series overwrites an earlier one, which is how appended positions take effect.
+        // A later entry for a series overwrites an earlier one, which is how appended positions
+        // take effect.
         let positions = positions.chunks_exact(POSITION_LEN);
         for (author, rest) in positions.filter_map(<[u8]>::split_first_chunk) {
             let (&[floor, generation, next, topic], _) = rest.as_chunks() else { continue };

@@ -123,8 +123,8 @@ const AUTHOR_LIMIT: RateLimit = RateLimit::per_second(BROADCAST_BURST, BROADCAST
 const UPLOAD_LIMIT: RateLimit =
     RateLimit::per_second(BROADCAST_UPLOAD_BURST, BROADCAST_UPLOAD_RATE);
 
-/// Unsent bytes that each topic may have despite the backlog of others. All reserves together fit into an author's
-/// storage beside that backlog.
+/// Unsent bytes that each topic may have despite the backlog of others. All reserves together fit
+/// into an author's storage beside that backlog.
 const TOPIC_RESERVE: usize = BROADCAST_BURST as usize / 2 / BROADCAST_TOPICS_MAX;
 
 /// Interval between sweeps for expired broadcasts.
@@ -201,8 +201,8 @@ pub(crate) struct BroadcastState {
     cluster: ClusterParams,
     me: MemberId,
     gossip_time: Duration,
-    /// Time without an upload after which an author stops waiting for its neighbours. It is the detection bound,
-    /// because the send buffers of a narrow link take many seconds to drain.
+    /// Time without an upload after which an author stops waiting for its neighbours. It is the
+    /// detection bound, because the send buffers of a narrow link take many seconds to drain.
     stall_timeout: Duration,
     published: BTreeMap<SeriesId, Published>,
     /// Time at which the member first started with its current directory.
@@ -287,7 +287,8 @@ impl BroadcastState {
             return Err(BroadcastError::Busy { wait: quota.ready_at(1, AUTHOR_LIMIT).since(now) });
         }
 
-        // Keep pace with the fastest neighbour. All topics count, because they share the author's storage.
+        // Keep pace with the fastest neighbour. All topics count, because they share the author's
+        // storage.
         let has_neighbours = !self.peers.is_empty();
         let moving = self.published.values().filter(|published| now < published.stalls_at);
         let unsent_bytes: usize = moving.map(|published| published.unsent_bytes).sum();

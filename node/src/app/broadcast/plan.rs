@@ -1,19 +1,23 @@
-//! Decides which broadcasts of a series to deliver, which to request from whom, and which to give up on.
+//! Decides which broadcasts of a series to deliver, which to request from whom, and which to give
+//! up on.
 //!
-//! Neighbours *offer* the ranges of sequence numbers that they store. Normally only one neighbour is asked,
-//! so that each broadcast is downloaded once. Delivery is in order, so broadcasts that arrive after a gap are
-//! buffered. The wait for a gap is limited, because nobody may store the missing broadcasts any more.
+//! Neighbours *offer* the ranges of sequence numbers that they store. Normally only one neighbour
+//! is asked, so that each broadcast is downloaded once. Delivery is in order, so broadcasts that
+//! arrive after a gap are buffered. The wait for a gap is limited, because nobody may store the
+//! missing broadcasts any more.
 //!
 //! For example, Alice has delivered Dave's broadcasts `0..3`, and the gossip time is 0.9 s:
 //!
 //! 1. Bob offers `3..8`, and Alice requests them. Carol then offers `5..8`, but is not asked yet.
-//! 2. Bob sends nothing for 0.11 s. Alice counts a fault against him, and requests `5..8` from Carol.
+//! 2. Bob sends nothing for 0.11 s. Alice counts a fault against him, and requests `5..8` from
+//!    Carol.
 //! 3. Carol's broadcasts arrive and are buffered, which starts the wait for `3..5`.
-//! 4. After another 0.9 s, Alice reports `3..5` as missed, and delivers `5..8`. She would wait four times as
-//!    long if a *trusted* neighbour, one without faults or a current penalty, were offering `3..5`.
+//! 4. After another 0.9 s, Alice reports `3..5` as missed, and delivers `5..8`. She would wait four
+//!    times as long if a *trusted* neighbour, one without faults or a current penalty, were
+//!    offering `3..5`.
 //!
-//! A gap at the start of a series is not reported if it is *history*, that is, if it predates Alice's first
-//! start.
+//! A gap at the start of a series is not reported if it is *history*, that is, if it predates
+//! Alice's first start.
 
 use super::{
     AUTHOR_LIMIT, BroadcastEvent, BroadcastState, Timer, Validator,
@@ -31,9 +35,9 @@ const OFFERED_GAP_TIMEOUT: u32 = 4;
 /// A request that could be sent. The lowest candidate wins, so the order of the fields matters.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Candidate {
-    /// The time at which a request that ends before this offer was first preferred to it, or [`Mono::NEVER`].
-    /// This is compared first, so that a neighbour cannot throttle a series by offering one broadcast at a
-    /// time.
+    /// The time at which a request that ends before this offer was first preferred to it, or
+    /// [`Mono::NEVER`]. This is compared first, so that a neighbour cannot throttle a series by
+    /// offering one broadcast at a time.
     passed_over_at: Mono,
     start: u64,
     faults: u32,
@@ -46,7 +50,8 @@ struct Candidate {
 impl BroadcastState {
     /// Advances a possibly incomplete series and reschedules its timer.
     pub(super) fn plan(&mut self, now: Mono, series_id: SeriesId, validator: &impl Validator) {
-        // The state is moved out so that `self` can be borrowed, and is put back only if work remains.
+        // The state is moved out so that `self` can be borrowed, and is put back only if work
+        // remains.
         let Some(mut fetch) = self.fetches.remove(&series_id) else { return };
         if let Some(at) = fetch.timer.take() {
             self.timers.remove(&(at, Timer::Series(series_id)));
@@ -96,9 +101,10 @@ impl BroadcastState {
                 return Some(resume_at.min(deadline));
             };
 
-            // Neighbours that have started at about the same time cannot tell whether a gap is history. By now,
-            // the others have the later broadcast too, so ask them, and wait once more. A later generation than the
-            // first known one has no history, so an author cannot cause questions by starting ever more series.
+            // Neighbours that have started at about the same time cannot tell whether a gap is
+            // history. By now, the others have the later broadcast too, so ask them, and wait once
+            // more. A later generation than the first known one has no history, so an author cannot
+            // cause questions by starting ever more series.
             let is_history = next == 0 && fetch.is_history_before(&series_id.author, first);
             let is_unknown = next == 0 && !is_history && !fetch.is_offered_before(first);
             if is_unknown && !self.store.has_earlier_generation(series_id) && !fetch.has_asked_all {
@@ -112,8 +118,8 @@ impl BroadcastState {
             if !is_history {
                 self.events.push_back(BroadcastEvent::missed(message, next..first));
             }
-            // This time decides which neighbours are later told that the gap is history to them. Missed
-            // broadcasts may be recent, so they get the latest possible time.
+            // This time decides which neighbours are later told that the gap is history to them.
+            // Missed broadcasts may be recent, so they get the latest possible time.
             let sent = if is_history { self.since } else { Stamp::at(now) };
             self.store.skip(now, series_id, first, sent);
         }
@@ -174,8 +180,8 @@ impl BroadcastState {
         // Only a signed, later broadcast proves that there is a gap. An offer could be a lie.
         let Some(first) = fetch.buffered.keys().next() else { return Mono::NEVER };
 
-        // There is nothing to wait for if the author says that the gap is history. Any other neighbour might
-        // say so in order to withhold broadcasts.
+        // There is nothing to wait for if the author says that the gap is history. Any other
+        // neighbour might say so in order to withhold broadcasts.
         if next == 0 && fetch.is_start_by(&series_id.author, *first) {
             return now;
         }
@@ -186,8 +192,8 @@ impl BroadcastState {
         let is_offered = gap_offers.clone().next().is_some();
         let gossip_times = if is_offered { OFFERED_GAP_TIMEOUT } else { 1 };
 
-        // Restart the wait while the author's rate limit prevents a request for the gap. The delay is then
-        // the local member's own, and is no sign that the broadcasts are lost.
+        // Restart the wait while the author's rate limit prevents a request for the gap. The delay
+        // is then the local member's own, and is no sign that the broadcasts are lost.
         let has_quota = self.store.quota(now, series_id.author).has(1, AUTHOR_LIMIT, now);
         if !has_quota && gap_offers.any(|(_, offer)| offer.request.is_none()) {
             fetch.blocked_since = None;
@@ -221,16 +227,16 @@ impl BroadcastState {
         next: u64,
     ) -> Option<Mono> {
         for (id, offer) in &mut fetch.offers {
-            // An overdue request may still be answered, but no longer keeps other neighbours from being
-            // asked.
+            // An overdue request may still be answered, but no longer keeps other neighbours from
+            // being asked.
             if offer.is_overdue(now) && !offer.has_failed {
                 offer.has_failed = true;
                 self.peers.get_mut(id)?.faults += 1;
             }
         }
 
-        // Several requests may go out: the best candidate need not start lowest, and a request to a neighbour
-        // that failed its last one does not hold back the others.
+        // Several requests may go out: the best candidate need not start lowest, and a request to a
+        // neighbour that failed its last one does not hold back the others.
         while let Some(Candidate { start, end, peer, .. }) = self.best_candidate(fetch, next) {
             let quota = self.store.quota(now, series_id.author);
             if !quota.has(1, AUTHOR_LIMIT, now) {

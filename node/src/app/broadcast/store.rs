@@ -237,7 +237,8 @@ impl MessageStore {
         ended
     }
 
-    /// Appends the next message of a series, which was sent no later than `sent`. [`Self::evict`] must follow.
+    /// Appends the next message of a series, which was sent no later than `sent`. [`Self::evict`]
+    /// must follow.
     pub(super) fn append(&mut self, now: Mono, sent: Stamp, message: BroadcastMessage) {
         let series_id = message.series_id();
         let size = size(&message);
@@ -321,8 +322,9 @@ impl MessageStore {
             .retain(|id, author| author.bytes > 0 || is_recent(author) || validator.knows(id));
     }
 
-    /// Enforces the limit of `author`, then the total limit by evicting from the author with the most bytes stored.
-    /// `is_only_copy` tells whether a local broadcast still waits for its first confirmation.
+    /// Enforces the limit of `author`, then the total limit by evicting from the author with the
+    /// most bytes stored. `is_only_copy` tells whether a local broadcast still waits for its first
+    /// confirmation.
     pub(super) fn evict(&mut self, author: MemberId, is_only_copy: impl Fn(SeriesId, u64) -> bool) {
         while self.authors[&author].bytes > BROADCAST_STORED_PER_AUTHOR {
             self.drop_oldest_of(author, &is_only_copy);
@@ -333,10 +335,12 @@ impl MessageStore {
         }
     }
 
-    /// Drops the oldest message of the author's largest series, so that one topic cannot displace another.
+    /// Drops the oldest message of the author's largest series, so that one topic cannot displace
+    /// another.
     ///
-    /// Neighbours may be about to fetch the newer half of the author's messages, and those that none of them has. These
-    /// are evicted last, or old messages on many topics would leave too little room for them.
+    /// Neighbours may be about to fetch the newer half of the author's messages, and those that
+    /// none of them has. These are evicted last, or old messages on many topics would leave too
+    /// little room for them.
     fn drop_oldest_of(&mut self, id: MemberId, is_only_copy: impl Fn(SeriesId, u64) -> bool) {
         let author = &self.authors[&id];
         let candidates = author.series.iter().filter_map(|(series_id, series)| {

@@ -1,7 +1,7 @@
 //! Divides the memory for responses fairly among topics and peers.
 //!
-//! A response's size is known only once its handler has run, when it is too late to make the request wait. Each
-//! admitted request therefore reserves the size of its topic's recent responses.
+//! A response's size is known only once its handler has run, when it is too late to make the
+//! request wait. Each admitted request therefore reserves the size of its topic's recent responses.
 
 use super::{intake::Source, ledger::Ledger};
 use crate::{
@@ -14,9 +14,11 @@ use crate::{
 };
 use std::collections::BTreeMap;
 
-/// Maximum number of topics with an estimate. Peers choose the topics, and an application may respond to any.
+/// Maximum number of topics with an estimate. Peers choose the topics, and an application may
+/// respond to any.
 const ESTIMATES_MAX: usize = 1024;
-/// Bytes below which a source is entitled to its equal share, so that small responses do not wait for large ones.
+/// Bytes below which a source is entitled to its equal share, so that small responses do not wait
+/// for large ones.
 const SHARE_MIN: usize = SEND_WINDOW as usize;
 
 #[derive(Debug)]
@@ -53,8 +55,8 @@ impl Backlog {
         let held = self.usage.of(source);
         let estimate = self.estimates.get(&source.0).copied().unwrap_or(0);
 
-        // A source that holds little gets its equal share, if necessary by eviction. Otherwise a few peers that
-        // never read their responses could lock out all others.
+        // A source that holds little gets its equal share, if necessary by eviction. Otherwise a
+        // few peers that never read their responses could lock out all others.
         let is_entitled = held < SHARE_MIN && estimate < self.capacity / (self.usage.len() + 1);
         is_entitled || has_share(held, self.usage.total() + estimate, self.capacity)
     }

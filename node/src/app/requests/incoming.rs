@@ -146,7 +146,8 @@ impl IncomingRequests {
             return Err(Reset::Busy);
         }
 
-        // A body that is already on its way cannot wait here, because it would fill the link's receive window.
+        // A body that is already on its way cannot wait here, because it would fill the link's
+        // receive window.
         let source = (flow, from);
         let size = Size::of(len);
         let is_next = self.intakes[size].first_waiting(&source).is_none();
@@ -183,7 +184,8 @@ impl IncomingRequests {
         Ok(Owner::In(token))
     }
 
-    /// Returns `true` if a request from `source` can be admitted, if necessary after evicting others.
+    /// Returns `true` if a request from `source` can be admitted, if necessary after evicting
+    /// others.
     fn make_room(&mut self, size: Size, source: &Source, io: &mut Io<'_>) -> bool {
         if !self.backlog.admits(source) {
             return false;
@@ -325,7 +327,8 @@ impl IncomingRequests {
         }
     }
 
-    /// Stores the response, and returns its size. Returns `None` if the request does not await a response.
+    /// Stores the response, and returns its size. Returns `None` if the request does not await a
+    /// response.
     fn set_response(
         &mut self,
         token: RequestToken,
@@ -347,7 +350,8 @@ impl IncomingRequests {
         Some(len)
     }
 
-    /// Sends a response that fits into its link's window. A large one first waits for its peer's memory.
+    /// Sends a response that fits into its link's window. A large one first waits for its peer's
+    /// memory.
     fn send_response(&mut self, token: RequestToken, io: &mut Io<'_>) {
         let Some(IncomingRequest { source, state: State::Queued { rest, .. }, .. }) =
             self.requests.get(&token)
@@ -444,8 +448,8 @@ impl IncomingRequests {
         }
     }
 
-    /// Sends or sheds one response whose wait has ended, or else hands out released memory. Returns `false` if there
-    /// is nothing to do.
+    /// Sends or sheds one response whose wait has ended, or else hands out released memory. Returns
+    /// `false` if there is nothing to do.
     pub(super) fn advance(&mut self, io: &mut Io<'_>) -> bool {
         match self.links.next(io.now.mono, |route| links::window(route, io)) {
             Some((token, Verdict::Admitted)) => self.send_response(token, io),

@@ -1,7 +1,9 @@
-//! Holds requests and responses until their link can send them. Once QUIC has a body, nothing can overtake it.
+//! Holds requests and responses until their link can send them. Once QUIC has a body, nothing can
+//! overtake it.
 //!
-//! Each flow may have one congestion window of unacknowledged bodies. That does not always fill the link, because a
-//! body counts in full until its last byte is acknowledged. A link that runs out of data therefore admits one more.
+//! Each flow may have one congestion window of unacknowledged bodies. That does not always fill the
+//! link, because a body counts in full until its last byte is acknowledged. A link that runs out of
+//! data therefore admits one more.
 
 use super::queue::{Claim, Exit, Queues, Verdict};
 use crate::{
@@ -29,7 +31,8 @@ pub(super) fn window(route: &Route, io: &Io<'_>) -> usize {
 #[derive(Debug)]
 pub(super) struct LinkQueues<T> {
     queues: Queues<Route, T>,
-    /// The routes that may have waiting bodies. A peer can keep many more routes open than it can fill.
+    /// The routes that may have waiting bodies. A peer can keep many more routes open than it can
+    /// fill.
     blocked: BTreeSet<Route>,
 }
 
@@ -40,8 +43,8 @@ impl<T> Default for LinkQueues<T> {
 }
 
 impl<T: Ord + Copy> LinkQueues<T> {
-    /// Returns `true` if a body of `len` bytes may be sent at once. Otherwise it waits until [`LinkQueues::next`] or
-    /// [`LinkQueues::on_idle`] returns it.
+    /// Returns `true` if a body of `len` bytes may be sent at once. Otherwise it waits until
+    /// [`LinkQueues::next`] or [`LinkQueues::on_idle`] returns it.
     pub(super) fn enter(
         &mut self,
         (id, len): (T, usize),
@@ -67,8 +70,8 @@ impl<T: Ord + Copy> LinkQueues<T> {
         self.queues.next(now, window)
     }
 
-    /// Handles a link that has run out of data, or has been lost or replaced. Admits and returns one more body of
-    /// each route whose `window` is open.
+    /// Handles a link that has run out of data, or has been lost or replaced. Admits and returns
+    /// one more body of each route whose `window` is open.
     pub(super) fn on_idle(
         &mut self,
         peer: MemberId,

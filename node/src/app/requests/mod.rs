@@ -1,8 +1,9 @@
 //! Requests. Each request uses one QUIC stream, has a timeout and produces exactly one result.
 //!
-//! The requester sends a header with the body's size, and the body. The responder sends a status byte, followed
-//! by a body or a failure. The link's certificate authenticates the requester. Either side resets the stream to
-//! cancel or refuse the request. Pings and application gossip are requests with other stream types.
+//! The requester sends a header with the body's size, and the body. The responder sends a status
+//! byte, followed by a body or a failure. The link's certificate authenticates the requester.
+//! Either side resets the stream to cancel or refuse the request. Pings and application gossip are
+//! requests with other stream types.
 //!
 //! Only the responder decides when it has capacity for a request:
 //!
@@ -11,19 +12,23 @@
 //!       └────────► reset as busy ─► header that waits ─► queued ─► continue ─► body ───┘
 //! ```
 //!
-//! A request thus takes one round trip if there is capacity. Otherwise its body stays with the requester.
+//! A request thus takes one round trip if there is capacity. Otherwise its body stays with the
+//! requester.
 //!
 //! An outgoing request crosses four layers:
 //!
 //! 1. **Client.** `Client::request` queues a call for the driver and awaits the response.
 //! 2. **Driver.** `Driver::on_call` passes it to [`Requests::send`].
-//! 3. **Application layer.** The request waits for a permit if its topic has a concurrency limit, then for its link's
-//!    congestion window, and then in `Dials` for a stream. `Session::open_ready` opens the stream and sends the body.
+//! 3. **Application layer.** The request waits for a permit if its topic has a concurrency limit,
+//!    then for its link's congestion window, and then in `Dials` for a stream.
+//!    `Session::open_ready` opens the stream and sends the body.
 //! 4. **Transport.** `SendQueue` gives the body its share of the send window. quinn buffers the
-//!    bytes until `Node::poll` calls `Transport::transmit`, which returns the packets that the driver sends.
+//!    bytes until `Node::poll` calls `Transport::transmit`, which returns the packets that the
+//!    driver sends.
 //!
-//! At the responder, the request waits for a permit, and the response for the congestion window. All waits for a permit
-//! or a window follow the rules of [`queue`], and only they can shed a request.
+//! At the responder, the request waits for a permit, and the response for the congestion window.
+//! All waits for a permit or a window follow the rules of [`queue`], and only they can shed a
+//! request.
 
 mod backlog;
 mod gossip;

@@ -97,9 +97,10 @@ impl Requests<'_> {
     /// The recipient may be the local member. `body` is limited to [`REQUEST_MAX`] bytes, or to
     /// 64 bytes for [`Target::Echo`].
     ///
-    /// The request waits in the node until the link and the recipient have capacity for it. It fails with
-    /// [`CallError::Busy`] if it waits too long, or at once if the pending requests exceed the
-    /// recipient's share of [`NodeLimits::outgoing_bytes`](crate::NodeLimits::outgoing_bytes).
+    /// The request waits in the node until the link and the recipient have capacity for it. It
+    /// fails with [`CallError::Busy`] if it waits too long, or at once if the pending requests
+    /// exceed the recipient's share of
+    /// [`NodeLimits::outgoing_bytes`](crate::NodeLimits::outgoing_bytes).
     pub fn send(&mut self, to: impl Into<Target>, body: Bytes, timeout: Duration) -> RequestId {
         self.send_on_topic(to, Topic::default(), body, timeout)
     }
@@ -152,7 +153,8 @@ impl Requests<'_> {
     /// Responds to a request or to gossip. Does nothing if the requester is gone or a response was
     /// already sent.
     ///
-    /// [`Code::Busy`] tells a requester that the application has not seen its request, so it is sent as [`Code::Error`].
+    /// [`Code::Busy`] tells a requester that the application has not seen its request, so it is
+    /// sent as [`Code::Error`].
     pub fn respond(&mut self, token: RequestToken, mut response: Result<Bytes, Failure>) {
         if let Err(failure) = &mut response
             && Code::Busy == u32::from(failure.code)
@@ -168,12 +170,13 @@ impl Requests<'_> {
         self.0.open_ready();
     }
 
-    /// Limits the requests on `topic` that the application handles at once, including those from the local member.
+    /// Limits the requests on `topic` that the application handles at once, including those from
+    /// the local member.
     ///
-    /// A request counts from its [`NodeEvent::Request`] until it is cancelled, or its response is sent. A response
-    /// of more than 8 KiB normally counts until it is acknowledged. Further requests wait in the node, and fail with
-    /// [`CallError::Busy`] if they wait too long. By default there is no limit, so an overloaded handler's
-    /// requests all time out.
+    /// A request counts from its [`NodeEvent::Request`] until it is cancelled, or its response is
+    /// sent. A response of more than 8 KiB normally counts until it is acknowledged. Further
+    /// requests wait in the node, and fail with [`CallError::Busy`] if they wait too long. By
+    /// default there is no limit, so an overloaded handler's requests all time out.
     ///
     /// # Panics
     /// Panics if `limit` is 0.
@@ -182,10 +185,12 @@ impl Requests<'_> {
         self.0.open_ready();
     }
 
-    /// Limits this member's requests on `topic` that are in flight at once, to all recipients together.
+    /// Limits this member's requests on `topic` that are in flight at once, to all recipients
+    /// together.
     ///
-    /// Further requests wait in the node, and fail with [`CallError::Busy`] if they wait too long. By default there
-    /// is no limit, so uploads to many members can overload the uplink that they share.
+    /// Further requests wait in the node, and fail with [`CallError::Busy`] if they wait too long.
+    /// By default there is no limit, so uploads to many members can overload the uplink that they
+    /// share.
     ///
     /// # Panics
     /// Panics if `limit` is 0.
@@ -198,13 +203,15 @@ impl Requests<'_> {
 #[derive(Debug)]
 struct OutgoingRequest {
     to: Target,
-    /// The recipient to whose share of the budget the request is charged. `None` stands for all addresses.
+    /// The recipient to whose share of the budget the request is charged. `None` stands for all
+    /// addresses.
     account: Option<MemberId>,
     flow: Flow,
     deadline: Mono,
     body: Bytes,
     stream: Option<StreamKey>,
-    /// Number of streams that have been opened for the request, or 1 while the local handler has it.
+    /// Number of streams that have been opened for the request, or 1 while the local handler has
+    /// it.
     attempts: u8,
     /// Whether the body waits until the recipient asks for it.
     waits: bool,
@@ -237,7 +244,8 @@ impl OutgoingRequest {
         Route { peer, flow: self.flow.clone(), size: self.size() }
     }
 
-    /// Returns `true` unless the recipient certainly lacks a part of the body, and so cannot have run its handler.
+    /// Returns `true` unless the recipient certainly lacks a part of the body, and so cannot have
+    /// run its handler.
     fn may_have_arrived(&self, io: &mut Io<'_>) -> bool {
         let is_flushed = |stream| io.transport.stream(stream).is_flushed();
         self.attempts > 0 && !self.waits && self.stream.is_none_or(is_flushed)
@@ -277,7 +285,8 @@ impl OutgoingRequest {
         io.uses.end(stream.link, LinkUse::Request, io.transport);
         io.dials.on_closed(to, &self.class());
 
-        // The response may arrive before the request is fully sent, which would leave the sending half open.
+        // The response may arrive before the request is fully sent, which would leave the sending
+        // half open.
         let mut stream = io.transport.stream(stream);
         let is_sent = !self.waits && stream.is_flushed() && stream.stopped().is_none();
         #[cfg(test)]
@@ -581,7 +590,8 @@ impl OutgoingRequests {
                 let (class, route) = (request.class(), request.route(to));
                 self.end(id, Err(CallError::Refused), io);
 
-                // The queued requests would be refused too, or lost when a stopping peer closes its link.
+                // The queued requests would be refused too, or lost when a stopping peer closes its
+                // link.
                 while let Some(Waiter::Request(id)) = io.dials.take_first(&to, &class) {
                     self.end(id, Err(CallError::Refused), io);
                 }
@@ -771,7 +781,8 @@ impl OutgoingRequests {
 
 /// Returns the bytes of requests that a route may have unacknowledged.
 fn window(route: &Route, deferred: &Usage<Route>, io: &Io<'_>) -> usize {
-    // Requests that wait for a stream, or for the recipient's memory, are never shed. So further ones wait here.
+    // Requests that wait for a stream, or for the recipient's memory, are never shed. So further
+    // ones wait here.
     let class = Class::Requests(route.flow.clone(), route.size);
     let is_blocked = io.dials.is_blocked(&route.peer, &class) || deferred.of(route) > 0;
 

@@ -29,7 +29,8 @@ impl<T: Ord + Copy> Permits<T> {
         self.limits.insert(topic, limit);
     }
 
-    /// Returns `true` if a request may proceed at once. Otherwise it waits until [`Permits::next`] returns it.
+    /// Returns `true` if a request may proceed at once. Otherwise it waits until [`Permits::next`]
+    /// returns it.
     pub(super) fn enter(
         &mut self,
         id: T,
@@ -86,8 +87,8 @@ impl From<Call> for NodeEvent {
 
 /// Passes requests to the application, as fast as their topics' limits allow.
 ///
-/// A request holds its permit until a small response has been written, or a large one acknowledged. The limit thereby
-/// also covers the downloads that share the member's uplink.
+/// A request holds its permit until a small response has been written, or a large one acknowledged.
+/// The limit thereby also covers the downloads that share the member's uplink.
 #[derive(Debug, Default)]
 pub(crate) struct Dispatcher {
     permits: Permits<RequestToken>,
@@ -113,7 +114,8 @@ impl Dispatcher {
         }
     }
 
-    /// Passes on the waiting requests that now have a permit. Stops at a request that is shed, and returns it.
+    /// Passes on the waiting requests that now have a permit. Stops at a request that is shed, and
+    /// returns it.
     pub(super) fn next_shed(
         &mut self,
         now: Mono,
@@ -129,7 +131,8 @@ impl Dispatcher {
         }
     }
 
-    /// Records that a request keeps its permit until the requester acknowledges this response, or earlier ones.
+    /// Records that a request keeps its permit until the requester acknowledges this response, or
+    /// earlier ones.
     pub(super) fn await_peer(&mut self, token: RequestToken) {
         let Permits { limits, queues } = &mut self.permits;
         queues.await_peer(token, |topic| limits[topic]);

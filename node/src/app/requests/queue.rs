@@ -1,22 +1,26 @@
 //! The queue in which a request waits for a permit, and a request or a response for its link.
 //!
-//! Peers take turns, and each peer's entries are served in order, so a burst that can finish in time succeeds. An entry
-//! is *shed* when only the last [eighth](QUEUE_TIME_DIVISOR) of its time is left.
+//! Peers take turns, and each peer's entries are served in order, so a burst that can finish in
+//! time succeeds. An entry is *shed* when only the last [eighth](QUEUE_TIME_DIVISOR) of its time is
+//! left.
 //!
-//! Under lasting overload, that order would start every request just before its deadline. So once an entry has waited
-//! in vain, the queue is *standing* for that entry's peer. It then serves that peer's newest entry first, and sheds new
-//! entries after an eighth of their time. This lasts for [eight times](QUEUE_STANDING_FACTOR) the vain wait, or until
-//! the queue is idle. Nothing extends it.
+//! Under lasting overload, that order would start every request just before its deadline. So once
+//! an entry has waited in vain, the queue is *standing* for that entry's peer. It then serves that
+//! peer's newest entry first, and sheds new entries after an eighth of their time. This lasts for
+//! [eight times](QUEUE_STANDING_FACTOR) the vain wait, or until the queue is idle. Nothing extends
+//! it.
 //!
-//! A wait was in vain if the entry is shed, times out or is cancelled, although it was no faster than its peer's latest
-//! success. An entry that is merely less patient than the others says nothing about the queue.
+//! A wait was in vain if the entry is shed, times out or is cancelled, although it was no faster
+//! than its peer's latest success. An entry that is merely less patient than the others says
+//! nothing about the queue.
 //!
-//! For example, a handler completes 50 requests a second, and gets 100 with a timeout of 1 s. After 1.75 s, the first
-//! request has waited for 875 ms and is shed. For the next 7 s, half of the requests are served at once, and the others
-//! are shed after 125 ms. The queue then fills again, if the overload has lasted.
+//! For example, a handler completes 50 requests a second, and gets 100 with a timeout of 1 s. After
+//! 1.75 s, the first request has waited for 875 ms and is shed. For the next 7 s, half of the
+//! requests are served at once, and the others are shed after 125 ms. The queue then fills again,
+//! if the overload has lasted.
 //!
-//! This is Facebook's adaptive LIFO ("Fail at Scale", ACM Queue 13(8), 2015), but without CoDel's trigger, which a fixed
-//! pool of workers would set off without any overload.
+//! This is Facebook's adaptive LIFO ("Fail at Scale", ACM Queue 13(8), 2015), but without CoDel's
+//! trigger, which a fixed pool of workers would set off without any overload.
 
 use crate::limits::{
     QUEUE_STANDING_FACTOR, QUEUE_TIME_DIVISOR,
@@ -124,12 +128,14 @@ impl<T: Ord + Copy> Queue<T> {
         self.histories.get(peer).is_some_and(|history| at < history.standing_until)
     }
 
-    /// Returns the time at which an entry that begins to wait now is shed early, unless the queue stops standing first.
+    /// Returns the time at which an entry that begins to wait now is shed early, unless the queue
+    /// stops standing first.
     fn early_deadline(&self, claim: &Claim, now: Mono) -> Option<Mono> {
         Some(now + margin(claim, now)).filter(|at| self.is_standing(&claim.peer, *at))
     }
 
-    /// Returns the peer whose turn it is. A peer that holds half of the capacity lets all others go first.
+    /// Returns the peer whose turn it is. A peer that holds half of the capacity lets all others go
+    /// first.
     fn next_peer(&self, capacity: usize) -> Option<MemberId> {
         let first_below = |limit: usize| {
             self.waiting.heads().map(|(peer, _)| *peer).find(|peer| self.held.of(peer) < limit)
@@ -138,7 +144,8 @@ impl<T: Ord + Copy> Queue<T> {
     }
 }
 
-/// Returns the part of a claim's time that is kept for serving it. It is also the longest wait in a standing queue.
+/// Returns the part of a claim's time that is kept for serving it. It is also the longest wait in a
+/// standing queue.
 fn margin(claim: &Claim, now: Mono) -> Duration {
     claim.deadline.since(now) / QUEUE_TIME_DIVISOR
 }
@@ -155,7 +162,8 @@ impl<K, T> Default for Queues<K, T> {
 }
 
 impl<K: Ord + Clone, T: Ord + Copy> Queues<K, T> {
-    /// Adds an entry. Returns `true` if it is admitted at once. Otherwise it waits until [`Queues::next`] returns it.
+    /// Adds an entry. Returns `true` if it is admitted at once. Otherwise it waits until
+    /// [`Queues::next`] returns it.
     ///
     /// The last entry that is admitted may exceed the capacity.
     pub(super) fn enter(
@@ -267,8 +275,8 @@ impl<K: Ord + Clone, T: Ord + Copy> Queues<K, T> {
         self.on_changed(&key);
     }
 
-    /// Records that the peer now decides when an admitted entry exits. If that peer blocks more than half of the
-    /// capacity for others, the entry blocks only that peer from now on.
+    /// Records that the peer now decides when an admitted entry exits. If that peer blocks more
+    /// than half of the capacity for others, the entry blocks only that peer from now on.
     pub(super) fn await_peer(&mut self, id: T, capacity: impl FnOnce(&K) -> usize) {
         let Some(Entry { key, peer, cost, state, .. }) = self.entries.get_mut(&id) else { return };
         let Some(queue) = self.queues.get_mut(key) else { return };
@@ -310,7 +318,8 @@ impl<K: Ord + Clone, T: Ord + Copy> Queues<K, T> {
         Some(self.deadlines.first()?.0)
     }
 
-    /// Forgets the peers that no longer use their queues. A busy queue would otherwise collect departed peers.
+    /// Forgets the peers that no longer use their queues. A busy queue would otherwise collect
+    /// departed peers.
     pub(super) fn forget_peers(&mut self, now: Mono) {
         for Queue { waiting, held, histories, .. } in self.queues.values_mut() {
             histories.retain(|peer, history| {

@@ -31,7 +31,8 @@ fn send_to_topic(world: &mut World, from: u8, topic: &str, len: usize) -> Reques
     world.session(from).requests().send_on_topic(id(2), topic, vec![7; len].into(), LONG * 10)
 }
 
-/// Sends a request that lacks its last byte. There must be no link yet, so that nothing has been sent.
+/// Sends a request that lacks its last byte. There must be no link yet, so that nothing has been
+/// sent.
 fn send_incomplete(world: &mut World, from: u8, len: usize) -> RequestId {
     let request = send_request(world, from, 2, &vec![7; len], Duration::from_secs(600));
     world.end(from).app.parts.outgoing.withhold_last_byte(request);
@@ -274,7 +275,8 @@ fn requests_beyond_stream_credit_are_queued() {
 
 #[test]
 fn requests_beyond_a_share_of_the_memory_wait_at_their_sender() {
-    // One sender can hold a third of the budget at either end, so it takes several to exceed a topic's half.
+    // One sender can hold a third of the budget at either end, so it takes several to exceed a
+    // topic's half.
     let mut world = World::new(5);
     let senders = [1, 3, 4, 5];
     let requests: Vec<_> = senders
@@ -416,7 +418,8 @@ fn lose_link(world: &mut World, last: RequestId) {
     });
 }
 
-/// Waits until the request with the body `last` has arrived, and asserts that it has not failed instead.
+/// Waits until the request with the body `last` has arrived, and asserts that it has not failed
+/// instead.
 fn assert_arrives(world: &mut World, last: RequestId) {
     world.until(|world| {
         let has_arrived = received(world, 2).iter().any(|(_, _, body)| body == b"last");

@@ -1,4 +1,5 @@
-//! Finds the topics on which most requests time out. This is only reported, and gets no request shed.
+//! Finds the topics on which most requests time out. This is only reported, and gets no request
+//! shed.
 
 use crate::{
     limits::{
@@ -10,7 +11,8 @@ use crate::{
 use ifrit_core::Mono;
 use std::collections::BTreeMap;
 
-/// The recent outcomes on each topic that has had a timeout. A cancelled request counts as timed out.
+/// The recent outcomes on each topic that has had a timeout. A cancelled request counts as timed
+/// out.
 #[derive(Debug, Default)]
 pub(super) struct Timeouts(BTreeMap<Topic, Outcomes>);
 
@@ -44,8 +46,8 @@ impl Timeouts {
         }
     }
 
-    /// Ends the samples that are complete. Returns a topic with two bad samples in a row, since one can be a single
-    /// burst.
+    /// Ends the samples that are complete. Returns a topic with two bad samples in a row, since one
+    /// can be a single burst.
     pub(super) fn review(&mut self, now: Mono) -> Option<Topic> {
         self.0.retain(|_, outcomes| {
             let Outcomes { since, latest, timed_out, completed, bad_samples } = *outcomes;

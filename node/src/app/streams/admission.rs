@@ -74,7 +74,8 @@ impl Admission {
         self.waiting.contains_key(&id)
     }
 
-    /// Queues a stream. Returns `false` if its peer has more waiting streams than a correct one opens.
+    /// Queues a stream. Returns `false` if its peer has more waiting streams than a correct one
+    /// opens.
     pub(super) fn enqueue(&mut self, id: StreamId, stream: Waiting) -> bool {
         if self.waiting_per_peer.of(&stream.peer) >= STREAMS_FROM_PEER {
             return false;
@@ -99,7 +100,8 @@ impl Admission {
         self.waiting.keys().next().copied()
     }
 
-    /// Gives a slot to the next waiting stream that has a share of the budget, and returns that stream.
+    /// Gives a slot to the next waiting stream that has a share of the budget, and returns that
+    /// stream.
     pub(super) fn accept_next(&mut self) -> Option<(StreamId, Waiting)> {
         let id = self.next_admitted()?;
         let stream = self.dequeue(id)?;

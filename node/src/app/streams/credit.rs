@@ -10,8 +10,9 @@
 //! big-endian). A peer that exceeds its credit blocks only its own link and uses no additional
 //! memory, because the link's window is the sum of all grants.
 //!
-//! Every window grows to [`STREAM_BASE_WINDOW`]. It grows further only if the stream is fast and its path is long, so
-//! that a stream on a slow path neither fills a deep queue nor uses up the budget of other streams.
+//! Every window grows to [`STREAM_BASE_WINDOW`]. It grows further only if the stream is fast and
+//! its path is long, so that a stream on a slow path neither fills a deep queue nor uses up the
+//! budget of other streams.
 
 use crate::{
     app::{
@@ -76,7 +77,8 @@ impl Window {
         usize::try_from(self.limit - self.written).unwrap_or(usize::MAX).min(bytes)
     }
 
-    /// Raises the total send limit to `limit` bytes, as granted by the peer. Returns `true` if the limit increased.
+    /// Raises the total send limit to `limit` bytes, as granted by the peer. Returns `true` if the
+    /// limit increased.
     pub(crate) fn extend(&mut self, limit: u64) -> bool {
         let has_grown = limit > self.limit;
         self.limit = self.limit.max(limit);
@@ -87,19 +89,22 @@ impl Window {
         self.written += bytes as u64;
     }
 
-    /// Returns the size that the receive window needs: what the application reads in a round trip, plus some slack.
+    /// Returns the size that the receive window needs: what the application reads in a round trip,
+    /// plus some slack.
     fn target(&self, round_trip: Duration) -> u64 {
         let slack = (round_trip * STREAM_SLACK_ROUND_TRIPS).min(STREAM_SLACK_MAX);
         let useful = self.read_rate.get() * (round_trip + slack).as_secs_f64();
         (useful as u64).clamp(STREAM_BASE_WINDOW, STREAM_WINDOW_MAX)
     }
 
-    /// Moves the size towards `target`, but not above `max`. `consumed` bytes have been read since the last grant.
+    /// Moves the size towards `target`, but not above `max`. `consumed` bytes have been read since
+    /// the last grant.
     fn resize(&mut self, target: u64, max: u64, consumed: u64) {
         // The rate fluctuates, so the window shrinks only if it is twice too large.
         let wanted = self.size.clamp(target, 2 * target).min(max);
 
-        // Credit cannot be taken back. Tripling per round trip keeps the window ahead of slow start.
+        // Credit cannot be taken back. Tripling per round trip keeps the window ahead of slow
+        // start.
         self.size = wanted.clamp(self.size.saturating_sub(consumed), self.size + 2 * consumed);
     }
 
@@ -132,8 +137,8 @@ impl ReadRate {
         }
     }
 
-    /// Returns the last sample, but at most twice the one before. After a pause, the application reads a window in an
-    /// instant, so a low sample is followed by one that is far too high.
+    /// Returns the last sample, but at most twice the one before. After a pause, the application
+    /// reads a window in an instant, so a low sample is followed by one that is far too high.
     fn get(&self) -> f64 {
         self.samples[1].min(2.0 * self.samples[0])
     }
@@ -156,7 +161,8 @@ impl Extra {
     }
 }
 
-/// Returns the bytes that a peer may still take, given what it and all peers have taken from a budget.
+/// Returns the bytes that a peer may still take, given what it and all peers have taken from a
+/// budget.
 fn available(by_peer: u64, by_all: u64, peer_max: u64, total_max: u64) -> u64 {
     peer_max.min((total_max - by_all).div_ceil(2)).saturating_sub(by_peer)
 }
@@ -185,7 +191,8 @@ pub(crate) struct Credit {
 impl Credit {
     /// Returns the size up to which the budgets let a window grow.
     ///
-    /// An idle stream keeps its window, so growth beyond the base window may use only half of each budget.
+    /// An idle stream keeps its window, so growth beyond the base window may use only half of each
+    /// budget.
     fn max_size(&self, link: LinkKey, size: u64) -> u64 {
         let peer = self.links.get(&link).map(|share| share.extra).unwrap_or_default();
         let (peer_max, total_max) = (STREAM_EXTRA_WINDOW_PER_PEER, STREAM_EXTRA_WINDOW_TOTAL);
@@ -201,8 +208,9 @@ impl Credit {
         }
     }
 
-    /// Records that the application has read `read` bytes. Once an eighth of the window is consumed, resizes the window
-    /// and grants the peer more credit. The rest of the window keeps the peer sending until the grant arrives.
+    /// Records that the application has read `read` bytes. Once an eighth of the window is
+    /// consumed, resizes the window and grants the peer more credit. The rest of the window keeps
+    /// the peer sending until the grant arrives.
     pub(crate) fn grant(
         &mut self,
         to: MemberId,
@@ -244,8 +252,8 @@ impl Credit {
         io.uses.set_extra_window(key.link, share.extra.all, io.transport);
     }
 
-    /// Sends a link's pending grants, unless earlier ones are still queued. Discards them if the peer has stopped
-    /// the credit stream.
+    /// Sends a link's pending grants, unless earlier ones are still queued. Discards them if the
+    /// peer has stopped the credit stream.
     pub(crate) fn send(&mut self, to: MemberId, link: LinkKey, io: &mut Io<'_>) {
         let Some(share) = self.links.get_mut(&link).filter(|share| !share.pending.is_empty())
         else {

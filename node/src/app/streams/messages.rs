@@ -1,7 +1,8 @@
 //! State of the application's message streams. Each stream is bidirectional, and its two halves
 //! close independently.
 //!
-//! A stream is open once its recipient has accepted it. Until then, it costs the recipient only its header:
+//! A stream is open once its recipient has accepted it. Until then, it costs the recipient only its
+//! header:
 //!
 //! ```text
 //!  opener     waits for a link ─► header ─────────────────────► Connected ─► messages
@@ -254,8 +255,8 @@ impl MessageStreams {
         id
     }
 
-    /// Sends the header of an outgoing stream once a link is available. Returns `false` if there is no stream
-    /// credit.
+    /// Sends the header of an outgoing stream once a link is available. Returns `false` if there is
+    /// no stream credit.
     pub(crate) fn offer(&mut self, id: StreamId, to: MemberId, io: &mut Io<'_>) -> bool {
         let Some(stream) = self.streams.get_mut(&id) else { return false };
         let header = Header::of(stream.flow.clone());
@@ -306,7 +307,8 @@ impl MessageStreams {
         }
     }
 
-    /// Queues an incoming stream for [`MessageStreams::accept_waiting`]. Returns `None` to refuse it.
+    /// Queues an incoming stream for [`MessageStreams::accept_waiting`]. Returns `None` to refuse
+    /// it.
     pub(crate) fn enqueue(
         &mut self,
         key: StreamKey,
@@ -432,8 +434,8 @@ impl MessageStreams {
         }
     }
 
-    /// Returns `true` if a stream may write. Otherwise, `Writable` follows. Only one part of a message is
-    /// queued in the transport, whatever credit the peer grants.
+    /// Returns `true` if a stream may write. Otherwise, `Writable` follows. Only one part of a
+    /// message is queued in the transport, whatever credit the peer grants.
     pub(crate) fn poll_ready(&mut self, id: StreamId, io: &mut Io<'_>) -> bool {
         let Some(stream) = self.streams.get_mut(&id) else { return true };
         let Some(key) = stream.key else { return true };
@@ -626,7 +628,8 @@ impl MessageStreams {
 
     /// Keeps a stream readable without its link, if the peer has finished it. Returns `true` if so.
     ///
-    /// The peer's `finish` succeeds once the transport has the data, so it may leave before the application reads.
+    /// The peer's `finish` succeeds once the transport has the data, so it may leave before the
+    /// application reads.
     pub(crate) fn keep_if_finished(&mut self, id: StreamId, io: &mut Io<'_>) -> bool {
         let Some(stream) = self.streams.get_mut(&id) else { return false };
         let Some(key) = stream.key else { return false };
@@ -683,8 +686,8 @@ impl MessageStreams {
         self.on_lost(id, StreamError::Lost, io);
     }
 
-    /// Returns the number of incoming streams that wait or whose sending half is open, and of finished streams
-    /// whose data has not been acknowledged.
+    /// Returns the number of incoming streams that wait or whose sending half is open, and of
+    /// finished streams whose data has not been acknowledged.
     pub(crate) fn unfinished(&self) -> usize {
         let open = self.streams.values().filter(|stream| stream.is_unfinished()).count();
         self.incoming.waiting() + open

@@ -135,8 +135,9 @@ impl Stream<'_> {
         parts.messages.stop(self.id, code, io);
     }
 
-    /// Keeps an incoming stream counted towards its peer's share of the limit until [`release`](Self::release), even
-    /// after it has ended. This bounds work that may outlive the stream, such as a handler's task.
+    /// Keeps an incoming stream counted towards its peer's share of the limit until
+    /// [`release`](Self::release), even after it has ended. This bounds work that may outlive the
+    /// stream, such as a handler's task.
     ///
     /// Returns `false` if the stream has already ended, or is not incoming.
     pub fn hold(&mut self) -> bool {

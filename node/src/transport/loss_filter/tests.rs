@@ -17,8 +17,8 @@ impl Path {
         Self { filter: LossFilter::new(now), now, ack_delay: Duration::ZERO }
     }
 
-    /// Sends 10,000 packets, of which one in `lost_one_in` is lost, and the others have these round trips in turn.
-    /// Returns `true` if a loss in the second half was taken for congestion.
+    /// Sends 10,000 packets, of which one in `lost_one_in` is lost, and the others have these round
+    /// trips in turn. Returns `true` if a loss in the second half was taken for congestion.
     fn is_congested(&mut self, lost_one_in: usize, round_trips_ms: &[u64]) -> bool {
         let mut round_trips = round_trips_ms.iter().copied().map(Duration::from_millis).cycle();
         let mean = round_trips_ms.iter().sum::<u64>() / round_trips_ms.len() as u64;

@@ -5,8 +5,8 @@ use data_encoding::HEXLOWER;
 use ifrit_core::{ClusterId, Lane, internals::FRAME_CLOCK_REQUEST};
 use std::{fs, path::Path};
 
-/// Asserts that the test vector `name` in docs/internals/wire.md equals `bytes`. Each line of a vector starts with
-/// a hex string.
+/// Asserts that the test vector `name` in docs/internals/wire.md equals `bytes`. Each line of a
+/// vector starts with a hex string.
 pub(crate) fn assert_wire_vector(name: &str, bytes: &[u8]) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/internals/wire.md");
     let page = fs::read_to_string(path).expect("test must be run from a repository checkout");

@@ -93,7 +93,8 @@ impl End {
         self.events.iter().any(|(_, seen)| seen == event)
     }
 
-    /// Returns the link events for `member` in order: `true` for up, `false` for down or a failed dial.
+    /// Returns the link events for `member` in order: `true` for up, `false` for down or a failed
+    /// dial.
     pub(crate) fn link_states(&self, member: MemberId) -> Vec<bool> {
         let state_of = |event: &LinkEvent| match event {
             LinkEvent::Up { member: of, .. } if *of == member => Some(true),

@@ -1,8 +1,8 @@
-//! Probes every member to collect signed answers. While a member is accused, it replays that member's
-//! answer to everybody, also with the nonces of the probes that it has received itself.
+//! Probes every member to collect signed answers. While a member is accused, it replays that
+//! member's answer to everybody, also with the nonces of the probes that it has received itself.
 //!
-//! *Goal*: pass the liveness checks of a crashed member on its behalf. *Defence*: the signature covers a nonce that
-//! the observer chose for one probe to that member (R10).
+//! *Goal*: pass the liveness checks of a crashed member on its behalf. *Defence*: the signature
+//! covers a nonce that the observer chose for one probe to that member (R10).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

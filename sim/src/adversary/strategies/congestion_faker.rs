@@ -1,7 +1,8 @@
-//! Responds promptly until its monitors have measured their round trips, and then delays all of its packets.
+//! Responds promptly until its monitors have measured their round trips, and then delays all of its
+//! packets.
 //!
-//! *Goal*: make its monitors slow down, so that they detect crashes later. *Defence*: a monitor needs late responses
-//! from two members, and slows down by a fixed factor (R25).
+//! *Goal*: make its monitors slow down, so that they detect crashes later. *Defence*: a monitor
+//! needs late responses from two members, and slows down by a fixed factor (R25).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -1,8 +1,8 @@
 //! Keeps sending alarms about every member.
 //!
-//! *Goal*: make correct members spend their bandwidth on audits, or use up a budget that the alarm about a real
-//! crash needs. *Defence*: alarms cause at most one audit of each member per cooldown, and an alarm that comes too
-//! early is deferred rather than dropped (R16).
+//! *Goal*: make correct members spend their bandwidth on audits, or use up a budget that the alarm
+//! about a real crash needs. *Defence*: alarms cause at most one audit of each member per cooldown,
+//! and an alarm that comes too early is deferred rather than dropped (R16).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -1,9 +1,10 @@
-//! Pretends to have poor links by dropping some of its pings, pongs and answers, and accuses its ring
-//! successors.
+//! Pretends to have poor links by dropping some of its pings, pongs and answers, and accuses its
+//! ring successors.
 //!
-//! *Goal*: make a healthy member look as if it were flapping, or make the observers more tolerant of a member that
-//! really flaps. *Defence*: an observer delays a member's return only if that member has failed the observer's own
-//! liveness checks (R14). The number of probes in a liveness check is fixed (R11).
+//! *Goal*: make a healthy member look as if it were flapping, or make the observers more tolerant
+//! of a member that really flaps. *Defence*: an observer delays a member's return only if that
+//! member has failed the observer's own liveness checks (R14). The number of probes in a liveness
+//! check is fixed (R11).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -3,8 +3,8 @@
 //! accusations that skip the newcomer, and then accusations that skip the earlier victims.
 //!
 //! *Goal*: make an accusation valid in one view, while every member that could carry it to the
-//! accused rejects it (R2, R20). *Defence*: the observer reports a member down only if its own probes
-//! go unanswered (R12).
+//! accused rejects it (R2, R20). *Defence*: the observer reports a member down only if its own
+//! probes go unanswered (R12).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput, ring_map::RingMap},

@@ -1,8 +1,8 @@
 //! Floods a victim with probes, and keeps accusing it on the rings where it can.
 //!
-//! *Goal*: keep the victim busy signing answers, or crowd out the probes of correct observers, so that it fails
-//! their liveness checks. *Defence*: one signature answers a whole batch, and no probe is dropped or counted
-//! against a quota (R10).
+//! *Goal*: keep the victim busy signing answers, or crowd out the probes of correct observers, so
+//! that it fails their liveness checks. *Defence*: one signature answers a whole batch, and no
+//! probe is dropped or counted against a quota (R10).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

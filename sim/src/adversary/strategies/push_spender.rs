@@ -4,8 +4,8 @@
 //! accusation to a single member that has no link to the victim.
 //!
 //! *Goal*: use up the one push that each member makes per accused note (R7), so that the second
-//! accusation ages before the victim hears of it. *Defence*: the observer reports a member down only
-//! if its own probes go unanswered (R12).
+//! accusation ages before the victim hears of it. *Defence*: the observer reports a member down
+//! only if its own probes go unanswered (R12).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput, ring_map::RingMap},

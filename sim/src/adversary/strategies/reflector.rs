@@ -1,8 +1,8 @@
 //! Advertises a victim's address as its own.
 //!
-//! *Goal*: make all of the attacker's ring neighbours dial the victim indefinitely. *Defence*: a member gets at
-//! most one dial round every 5 s, with increasing backoff, regardless of its note. A note has at most four
-//! addresses (R24).
+//! *Goal*: make all of the attacker's ring neighbours dial the victim indefinitely. *Defence*: a
+//! member gets at most one dial round every 5 s, with increasing backoff, regardless of its note. A
+//! note has at most four addresses (R24).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

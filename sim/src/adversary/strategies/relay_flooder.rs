@@ -1,8 +1,8 @@
 //! Floods its peers with probes that they should relay, and relays none itself.
 //!
-//! *Goal*: use up the relays, so that members that cannot reach each other report each other down, or use them to
-//! amplify a flood. *Defence*: every observer has its own share of a relay's capacity, and a relay sends only one
-//! packet for each packet that it receives (R17).
+//! *Goal*: use up the relays, so that members that cannot reach each other report each other down,
+//! or use them to amplify a flood. *Defence*: every observer has its own share of a relay's
+//! capacity, and a relay sends only one packet for each packet that it receives (R17).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

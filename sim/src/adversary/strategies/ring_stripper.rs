@@ -4,8 +4,8 @@
 //! a note every second to reset the age of all accusations that skip the attacker itself (R5).
 //!
 //! *Goal*: in a small cluster, leave no enabled ring on which a correct member directly precedes
-//! the victim. *Defence*: only a valid accusation disables a ring (R4), and predecessors on disabled
-//! rings raise an alarm (R16).
+//! the victim. *Defence*: only a valid accusation disables a ring (R4), and predecessors on
+//! disabled rings raise an alarm (R16).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput, ring_map::RingMap},

@@ -1,9 +1,9 @@
 //! Falls silent until it is accused, and never rebuts. It then answers the probes of only some
 //! observers, or only the last probe of each liveness check.
 //!
-//! *Goal*: be live in some correct views and down in others, so that they disagree on which accusations are valid
-//! and their digests never converge. *Defence*: validity depends on the records alone, and not on the outcome of a
-//! liveness check (R2, R12).
+//! *Goal*: be live in some correct views and down in others, so that they disagree on which
+//! accusations are valid and their digests never converge. *Defence*: validity depends on the
+//! records alone, and not on the outcome of a liveness check (R2, R12).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

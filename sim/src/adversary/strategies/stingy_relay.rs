@@ -1,7 +1,7 @@
 //! Relays just enough answers to remain each observer's choice, but too few for a member to return.
 //!
-//! *Goal*: keep a member down at an observer that reaches it only through relays. *Defence*: every round of a
-//! check also goes through a backup relay (R17).
+//! *Goal*: keep a member down at an observer that reaches it only through relays. *Defence*: every
+//! round of a check also goes through a backup relay (R17).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

@@ -1,8 +1,9 @@
-//! Keeps a victim from learning of a departure that everybody else has seen, by replaying a conflicting note.
-//! Two Byzantine members are consecutive predecessors of the victim. The nearer attacker signs three
-//! notes with the same epoch, of which the first (lowest hash) declares it departed and the other
-//! two declare it live. It sends the second note to all members, and later the first to all but the
-//! victim. The colluder with the highest id keeps replaying the third note to the victim.
+//! Keeps a victim from learning of a departure that everybody else has seen, by replaying a
+//! conflicting note. Two Byzantine members are consecutive predecessors of the victim. The nearer
+//! attacker signs three notes with the same epoch, of which the first (lowest hash) declares it
+//! departed and the other two declare it live. It sends the second note to all members, and later
+//! the first to all but the victim. The colluder with the highest id keeps replaying the third note
+//! to the victim.
 //!
 //! *Goal*: keep the victim from processing the first note, since each replay consumes the owner's
 //! rate-limit token (R24). The farther attacker then sends an accusation that skips the nearer

@@ -58,7 +58,8 @@ impl ValueFuzzer {
         self.frames.push(frame);
     }
 
-    /// Returns a random frame. It is about `owner`, unless it is a replay or the attacker's own set.
+    /// Returns a random frame. It is about `owner`, unless it is a replay or the attacker's own
+    /// set.
     fn frame(&mut self, ctx: &mut AdversaryCtx<'_>, owner: MemberId) -> Option<Vec<u8>> {
         let stored = ctx.member?.view().values_number(&owner);
         let number = [0, stored, stored.saturating_add(1), u64::MAX][self.rng.below(4)];

@@ -313,8 +313,8 @@ impl Runner<'_> {
         Ok(vec![members])
     }
 
-    /// Returns the selected members that are active. Work is not a disturbance, so they stay eligible
-    /// for other actions.
+    /// Returns the selected members that are active. Work is not a disturbance, so they stay
+    /// eligible for other actions.
     fn choose_workers(
         &mut self,
         selector: &Selector,
@@ -500,7 +500,8 @@ impl Runner<'_> {
         views.clear(member, now);
         views.set(member, member, true, now);
 
-        // Without its disk, a member may start below its earlier epochs, until it hears of them (R19).
+        // Without its disk, a member may start below its earlier epochs, until it hears of them
+        // (R19).
         let fact = &mut truth.facts[member];
         let epoch = world.member(member).view().epoch();
         fact.first_epoch =
@@ -633,13 +634,15 @@ impl Runner<'_> {
             }
             self.disturb(Some(paused.clone()), DisturbanceKind::Pause, Some(span));
         } else {
-            // A shorter pause is not a disturbance (R5), so these members stay eligible for other actions.
+            // A shorter pause is not a disturbance (R5), so these members stay eligible for other
+            // actions.
             paused.iter().for_each(|member| self.chooser.release(*member));
         }
         paused
     }
 
-    /// Limits a resource of the selected members, or of all. Returns the selected members as a group.
+    /// Limits a resource of the selected members, or of all. Returns the selected members as a
+    /// group.
     fn limit(
         &mut self,
         selector: Option<&Selector>,

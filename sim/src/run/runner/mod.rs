@@ -640,7 +640,8 @@ impl<'a> Runner<'a> {
         let now = self.state.world.now();
         let changes_identities = self.scenario.changes_identities();
         for crash in self.stats.end(&self.state.truth, now) {
-            // Like most invariants of the protocol, this assumes valid certificates and a fixed root.
+            // Like most invariants of the protocol, this assumes valid certificates and a fixed
+            // root.
             if changes_identities {
                 continue;
             }

@@ -1,5 +1,5 @@
-//! The operator of the real CA, who follows `docs/guide/ca.md` and keeps the [`Ledger`], and the supervisor of the
-//! members.
+//! The operator of the real CA, who follows `docs/guide/ca.md` and keeps the [`Ledger`], and the
+//! supervisor of the members.
 
 use super::Runner;
 use crate::{
@@ -21,7 +21,8 @@ use std::collections::BTreeMap;
 const RESTORE_WAIT: Duration = Duration::from_secs(30);
 /// The CA's default grace period.
 const GRACE: Duration = Duration::from_secs(30 * 86_400);
-/// Maximum number of operations that succeed on a disk that is filling up. An atomic write takes six.
+/// Maximum number of operations that succeed on a disk that is filling up. An atomic write takes
+/// six.
 const ROOM_MAX: u64 = 12;
 
 /// What the operator keeps besides the ledger.
@@ -74,7 +75,8 @@ impl Runner<'_> {
         }
     }
 
-    /// Brings the ground truth up to date with members that have started late, or stopped by themselves.
+    /// Brings the ground truth up to date with members that have started late, or stopped by
+    /// themselves.
     pub(super) fn follow_processes(&mut self) {
         let now = self.state.world.now();
 
@@ -343,7 +345,8 @@ impl Runner<'_> {
         self.excuse(|entry| entry.expires.is_some_and(|at| at + grace < wall));
     }
 
-    /// Records that the members which have an invite of their own and match `is_affected` may need a new one.
+    /// Records that the members which have an invite of their own and match `is_affected` may need
+    /// a new one.
     fn excuse(&mut self, is_affected: impl Fn(&Entry) -> bool) {
         if self.ca().setup().admission.is_single_use() {
             let started = self.next_newcomer;
@@ -367,7 +370,8 @@ impl Runner<'_> {
         members
     }
 
-    /// Replaces the unused invites that have expired, as happens when a clock that was behind is corrected.
+    /// Replaces the unused invites that have expired, as happens when a clock that was behind is
+    /// corrected.
     fn replace_expired_invites(&mut self) {
         let now = self.state.world.now();
         for member in 0..self.next_newcomer {
@@ -376,7 +380,8 @@ impl Runner<'_> {
                 continue;
             }
 
-            // The CA refuses a second invite if the first has yielded a certificate that can still be renewed.
+            // The CA refuses a second invite if the first has yielded a certificate that can still
+            // be renewed.
             let is_replaced = self.attempt(|ca| ca.admit(member, None)).is_some();
             if is_replaced && self.ledger().members[member].is_wanted {
                 self.crash(member, now);
@@ -402,7 +407,8 @@ impl Runner<'_> {
             return false;
         };
 
-        // The CA forgets an ephemeral member that has expired, and with it the roles that it was granted.
+        // The CA forgets an ephemeral member that has expired, and with it the roles that it was
+        // granted.
         let granted = (!self.ca().setup().admission.is_ephemeral()).then_some(true);
         let added = add.iter().map(|name| (name, granted));
         for (name, is_held) in added.chain(remove.iter().map(|name| (name, Some(false)))) {
@@ -491,15 +497,16 @@ impl Runner<'_> {
         self.attempt(SimulatedCa::start).is_some()
     }
 
-    /// Repeats the revocations and withdrawals that a restored CA lacks. If it `relies_on_members`, that is
-    /// only needed for those that no running member can return.
+    /// Repeats the revocations and withdrawals that a restored CA lacks. If it `relies_on_members`,
+    /// that is only needed for those that no running member can return.
     pub(super) fn repeat_lost_commands(&mut self, relies_on_members: bool) {
         if !self.operator.has_restored {
             return;
         }
         let Some(of_ca) = self.command(|ca, _| ca.revocations()) else { return };
 
-        // Members forget a withdrawal from an invited ephemeral member soon after its certificate has expired.
+        // Members forget a withdrawal from an invited ephemeral member soon after its certificate
+        // has expired.
         let are_withdrawals_brief = self.ca().setup().admission == AdmissionMethod::Ephemeral;
 
         let world = &self.state.world;

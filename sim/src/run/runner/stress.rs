@@ -1,5 +1,5 @@
-//! Records when the scenario stresses the cluster. Only stress excuses a saturated link, or a cluster that has not
-//! settled, so nothing here depends on what the members do.
+//! Records when the scenario stresses the cluster. Only stress excuses a saturated link, or a
+//! cluster that has not settled, so nothing here depends on what the members do.
 
 use super::{RunState, Runner, SECOND};
 use crate::{
@@ -49,13 +49,14 @@ impl Runner<'_> {
         }
     }
 
-    /// Returns `true` if CPU time is limited throughout the run, or an attacker tampers with packets.
+    /// Returns `true` if CPU time is limited throughout the run, or an attacker tampers with
+    /// packets.
     pub(super) fn has_lasting_fault(&self) -> bool {
         self.scenario.cpu.is_some() || self.is_tampered
     }
 
-    /// Returns `true` if injected latency, two attackers or stalled members, tampering or a limit on CPU time can make
-    /// the responses of several members late (R25).
+    /// Returns `true` if injected latency, two attackers or stalled members, tampering or a limit
+    /// on CPU time can make the responses of several members late (R25).
     fn delays_responses(&self) -> bool {
         let RunState { world, params, .. } = &self.state;
         let is_delaying = |member: &usize| {
@@ -74,7 +75,8 @@ impl Runner<'_> {
             || (0..world.len()).any(is_overloaded)
     }
 
-    /// Records that a member pauses for `span`. A short pause makes no response late, and a long one is like a crash.
+    /// Records that a member pauses for `span`. A short pause makes no response late, and a long
+    /// one is like a crash.
     pub(super) fn record_pause(&mut self, member: usize, span: Duration) {
         let RunState { world, params, .. } = &self.state;
         if span <= params.slow_rtt() || span > params.congestion_memory() {
@@ -122,8 +124,8 @@ impl Runner<'_> {
         self.state.truth.record_stress(self.state.world.now() + duration);
     }
 
-    /// Records a workload of this many `bytes`, which ends after `span` or else once they have been sent. It is a
-    /// stress only if it can keep the narrowest link half full.
+    /// Records a workload of this many `bytes`, which ends after `span` or else once they have been
+    /// sent. It is a stress only if it can keep the narrowest link half full.
     fn record_workload(&mut self, bytes: f64, span: Option<Duration>) {
         let narrowest = self.limited_links().map(|link| link.rate).min();
         let seconds = narrowest.map_or(0.0, |rate| 2.0 * bytes / rate as f64);
@@ -153,8 +155,9 @@ impl Runner<'_> {
         shared.chain(own).chain(own)
     }
 
-    /// Tells the ground truth which links have been saturated. That excuses something only while the cluster is stressed
-    /// or settling. At any other time, the members themselves have filled the link.
+    /// Tells the ground truth which links have been saturated. That excuses something only while
+    /// the cluster is stressed or settling. At any other time, the members themselves have filled
+    /// the link.
     pub(super) fn record_saturation(&mut self) {
         let RunState { world, truth, .. } = &mut self.state;
         let mut latest = None;

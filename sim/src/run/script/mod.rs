@@ -20,7 +20,8 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
-/// Age of an attacker's new certificate. It must still be newer than the first, which is an hour old.
+/// Age of an attacker's new certificate. It must still be newer than the first, which is an hour
+/// old.
 pub(crate) const CERTIFICATE_AGE: Duration = Duration::from_secs(59 * 60);
 
 #[derive(Debug, Default)]
@@ -60,7 +61,8 @@ impl Script {
         }
 
         for member in world.correct() {
-            // Links to contacts outlive the join by a few seconds, and would make a sparse world dense.
+            // Links to contacts outlive the join by a few seconds, and would make a sparse world
+            // dense.
             let view = world.member(member).view();
             let is_spare = |id: &&MemberId| {
                 view.neighbours().all(|neighbour| neighbour != *id)

@@ -14,7 +14,8 @@ use core::time::Duration;
 use ifrit_core::params::Params;
 use std::fmt::Write as _;
 
-/// Returns the pseudo file name of a generated scenario: `generated:SEED` or `generated:THEME:SEED`.
+/// Returns the pseudo file name of a generated scenario: `generated:SEED` or
+/// `generated:THEME:SEED`.
 pub fn generated_name(theme: Option<&str>, seed: u64) -> String {
     match theme {
         Some(theme) => format!("{PREFIX}{theme}:{seed}"),
@@ -85,7 +86,8 @@ fn with_expectations(mut text: String) -> String {
         text += "\n[expect]\n";
     }
 
-    // The real CA's certificates may expire at times that the conditions of accuracy know nothing of.
+    // The real CA's certificates may expire at times that the conditions of accuracy know nothing
+    // of.
     if meets_gossip_time(&scenario) && !scenario.changes_identities() {
         text += "false_removals = 0\n";
     }

@@ -1,7 +1,8 @@
 //! Collects the events of each observer, within a limit on their size.
 //!
-//! A partition of 1,000 members causes over a million events. Merging or skipping events would falsify every
-//! view, so the builder drops whole observers instead. The views that remain are exact.
+//! A partition of 1,000 members causes over a million events. Merging or skipping events would
+//! falsify every view, so the builder drops whole observers instead. The views that remain are
+//! exact.
 
 use super::{Entry, PeerState, Playback, ViewLog};
 use crate::{numbers, trace::Narrator};
@@ -194,7 +195,8 @@ impl PlaybackBuilder {
         }
     }
 
-    /// Drops every fourth observer, except the one with the most events, which is probably at the centre of a fault.
+    /// Drops every fourth observer, except the one with the most events, which is probably at the
+    /// centre of a fault.
     fn drop_observers(&mut self) {
         let events = |row: &Row| row.logs.iter().map(|log| log.entries.len()).sum::<usize>();
         let busiest =

@@ -6,8 +6,8 @@
 //!   recordings ── replay ─────────────┘
 //! ```
 //!
-//! A playback has only names, states and the text of the timeline. It therefore contains none of the secrets
-//! of a recording. Times are in milliseconds since the start.
+//! A playback has only names, states and the text of the timeline. It therefore contains none of
+//! the secrets of a recording. Times are in milliseconds since the start.
 
 mod builder;
 mod failures;
@@ -74,7 +74,8 @@ pub struct Entry {
     pub state: PeerState,
     /// The accuser, if the event has one.
     pub accuser: Option<usize>,
-    /// Indices into [`Playback::texts`]: the kind of the event, its line in the timeline, and the details below that.
+    /// Indices into [`Playback::texts`]: the kind of the event, its line in the timeline, and the
+    /// details below that.
     pub texts: Vec<usize>,
 }
 

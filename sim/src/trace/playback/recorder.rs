@@ -66,7 +66,8 @@ impl PlaybackRecorder {
         if !status.is_running() {
             self.builder.end(member, at_ms);
         } else if !last.is_running() {
-            // Only a converged world starts with members that have joined, and their views are complete.
+            // Only a converged world starts with members that have joined, and their views are
+            // complete.
             let is_converged = snapshot.truth.facts[member].joined == Some(Mono::ORIGIN);
             let live = if is_converged { snapshot.views.count(member) } else { 0 };
             self.builder.begin(member, at_ms, live);

@@ -67,8 +67,8 @@ impl Change {
 }
 
 impl Disk {
-    /// Lets `operations` more writes, syncs and renames succeed, and fails all later ones with `StorageFull`.
-    /// Files can still be removed.
+    /// Lets `operations` more writes, syncs and renames succeed, and fails all later ones with
+    /// `StorageFull`. Files can still be removed.
     pub fn fill_after(&self, operations: u32) {
         self.state().room = Some(operations);
     }

@@ -25,7 +25,8 @@ impl NameServer {
         self.failing = members;
     }
 
-    /// Looks up a name for a member, or for the CA. As in round-robin DNS, each answer starts with the next address.
+    /// Looks up a name for a member, or for the CA. As in round-robin DNS, each answer starts with
+    /// the next address.
     pub(super) fn resolve(
         &mut self,
         member: Option<usize>,

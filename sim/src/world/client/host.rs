@@ -1,5 +1,5 @@
-//! The [`Host`] of a simulated machine. A request to the CA is served inside the client's own reads and writes,
-//! and takes no virtual time.
+//! The [`Host`] of a simulated machine. A request to the CA is served inside the client's own reads
+//! and writes, and takes no virtual time.
 
 use super::{
     disk::Disk,

@@ -1,6 +1,7 @@
 //! The callers and handlers of a scenario's [loads](Workload).
 //!
-//! A call's body starts with the size of its response and the handler's delay, so handlers need no state.
+//! A call's body starts with the size of its response and the handler's delay, so handlers need no
+//! state.
 
 use super::{Virtual, machine::Output, process::ClientProcess};
 use crate::world::{
@@ -57,7 +58,8 @@ async fn respond(time: Virtual, body: Bytes) -> Bytes {
     Bytes::from_static(&ZEROS[..len as usize])
 }
 
-/// Responds to each message. After the first response, it ends the stream as soon as its member stops.
+/// Responds to each message. After the first response, it ends the stream as soon as its member
+/// stops.
 async fn serve(time: Virtual, context: Context, mut stream: MessageStream) -> Result<(), Failure> {
     let mut next = stream.recv().await?;
     while let Some(body) = next {
@@ -94,7 +96,8 @@ impl ClientProcess {
     }
 }
 
-/// Waits for a sender to start and join, as its application would. Each timeout meanwhile counts as a failed call.
+/// Waits for a sender to start and join, as its application would. Each timeout meanwhile counts as
+/// a failed call.
 async fn await_join(
     flow: usize,
     load: &Workload,

@@ -27,8 +27,8 @@ pub(crate) const TICK: Duration = Duration::from_millis(1);
 /// Longest time between two steps of a process with tasks of its own. A step without work takes
 /// about 2 µs, and this is of the order of a packet's latency.
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(4);
-/// Once its member has stopped, the interval grows to this fraction of the time since then, so that a
-/// year takes a few thousand steps.
+/// Once its member has stopped, the interval grows to this fraction of the time since then, so that
+/// a year takes a few thousand steps.
 const STOPPED_POLL_DIVISOR: u32 = 256;
 
 pub(in crate::world) struct ClientProcess {
@@ -140,8 +140,9 @@ impl ClientProcess {
             return Some(now.max(self.ready_at));
         }
 
-        // tokio does not tell when its next timer is due. The event loop uses the world's timers, so
-        // only other tasks have to be polled. Most of their timers are set soon after it has run.
+        // tokio does not tell when its next timer is due. The event loop uses the world's timers,
+        // so only other tasks have to be polled. Most of their timers are set soon after it has
+        // run.
         let state = lock(&self.machine.state);
         let tasks = self.runtime.metrics().num_alive_tasks();
         let poll = (tasks > usize::from(self.node.is_some())).then(|| {

@@ -39,9 +39,9 @@ impl Virtual {
         self.machine.member
     }
 
-    /// Returns a temporary directory for the application's own files. The directory is on the real file system. It
-    /// survives simulated crashes without losing any writes. The member's data directory is on its [simulated
-    /// disk](super::Disk) instead.
+    /// Returns a temporary directory for the application's own files. The directory is on the real
+    /// file system. It survives simulated crashes without losing any writes. The member's data
+    /// directory is on its [simulated disk](super::Disk) instead.
     pub fn dir(&self) -> &Path {
         &self.dir
     }

@@ -24,8 +24,8 @@ const OWNERS: &str = "owners";
 const OWNED_KEYS: u8 = 16;
 /// Time within which a broadcast reaches all members.
 const BROADCAST_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum number of messages without an outcome. It exceeds the client's queue of calls, so that the order of
-/// waiting callers is checked too.
+/// Maximum number of messages without an outcome. It exceeds the client's queue of calls, so that
+/// the order of waiting callers is checked too.
 const UNSENT_MAX: usize = 4 * ifrit_driver::internals::CALLS_MAX;
 
 pub(in crate::world) fn service() -> Service {
@@ -155,7 +155,8 @@ impl ClientProcess {
         Ok(())
     }
 
-    /// Greets a member, and reports the outcome with `token`. A thorough greeting also queries the view.
+    /// Greets a member, and reports the outcome with `token`. A thorough greeting also queries the
+    /// view.
     pub(in crate::world) fn greet(&self, token: u64, to: MemberId, is_thorough: bool) {
         let has_value = self.node().is_some_and(|node| node.view().values(&to).next().is_some());
         let machine = Arc::clone(&self.machine);
@@ -170,8 +171,8 @@ impl ClientProcess {
         });
     }
 
-    /// Exchanges broadcasts with the `peers` that begin to do so at `round`, and reports the outcome
-    /// with `token`.
+    /// Exchanges broadcasts with the `peers` that begin to do so at `round`, and reports the
+    /// outcome with `token`.
     pub(in crate::world) fn exchange_broadcasts(&self, token: u64, round: Mono, peers: usize) {
         let machine = Arc::clone(&self.machine);
         self.spawn(|client| {

@@ -1,4 +1,5 @@
-//! One direction of a link with a limited rate: a member's own uplink, or a link that a site shares.
+//! One direction of a link with a limited rate: a member's own uplink, or a link that a site
+//! shares.
 
 use core::time::Duration;
 use ifrit_core::Mono;
@@ -8,7 +9,8 @@ use ifrit_core::Mono;
 pub struct Capacity {
     /// Bytes per second, including the UDP and IP headers.
     pub rate: u64,
-    /// Longest queueing delay. A packet that would wait longer is dropped, as by a router with a full buffer.
+    /// Longest queueing delay. A packet that would wait longer is dropped, as by a router with a
+    /// full buffer.
     pub queue: Duration,
 }
 
@@ -39,7 +41,8 @@ impl Bottleneck {
     pub(super) fn set_rate(&mut self, rate: u64, now: Mono) {
         if self.capacity.rate != rate {
             self.capacity.rate = rate;
-            // At a very low rate, a single packet would occupy the link long after the limit has ended.
+            // At a very low rate, a single packet would occupy the link long after the limit has
+            // ended.
             self.busy_until = self.busy_until.min(now + self.capacity.queue);
         }
     }

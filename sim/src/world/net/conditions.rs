@@ -267,7 +267,8 @@ impl Conditions {
         self.latency.sample(self.rng.bits(Decision::Latency, source, destination, n))
     }
 
-    /// Returns the arrival time of the `n`-th packet from `source` to `destination`, which leaves at `sent`.
+    /// Returns the arrival time of the `n`-th packet from `source` to `destination`, which leaves
+    /// at `sent`.
     pub(super) fn arrival(
         &mut self,
         source: usize,
@@ -280,8 +281,8 @@ impl Conditions {
             return at;
         }
 
-        // Only the drawn latency is ordered, and only within its range. A packet that a fault has delayed
-        // therefore holds up no others once the fault has ended.
+        // Only the drawn latency is ordered, and only within its range. A packet that a fault has
+        // delayed therefore holds up no others once the fault has ended.
         let drawn = self.draw_latency(source, destination, n);
         let slack = self.latency.maximum().saturating_sub(drawn);
         at + self.order.hold((source, destination), sent + drawn, slack)

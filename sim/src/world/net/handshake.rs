@@ -152,8 +152,8 @@ impl Net {
         }
     }
 
-    /// Marks the dialled address as probably unreachable, so that future dials to this seed start with a
-    /// probe.
+    /// Marks the dialled address as probably unreachable, so that future dials to this seed start
+    /// with a probe.
     pub(in crate::world) fn mark_unreachable(&mut self, node: usize, dial: &Dial) {
         self.endpoints[node].unreachable.insert(dial.address_key(node));
     }

@@ -16,7 +16,8 @@ pub(super) struct Endpoint {
     pub(super) connecting: BTreeMap<usize, (u32, Mono)>,
     /// By peer, the generation of a closed link and the send time of the frames that it discarded.
     pub(super) discarded: BTreeMap<usize, (u32, Mono)>,
-    /// Members that the state machine is currently dialling, and since when. Earlier dials were cancelled.
+    /// Members that the state machine is currently dialling, and since when. Earlier dials were
+    /// cancelled.
     pub(super) dialing: BTreeMap<MemberId, Mono>,
     /// Seeds that are probably unreachable.
     pub(super) unreachable: BTreeSet<usize>,

@@ -82,12 +82,13 @@ const PROBES: u32 = 6;
 ///   dialer. If both ends dial simultaneously, the first dial to be accepted establishes the link.
 ///   A dial from a process that has lost its old link replaces that link: `LinkDown`, then
 ///   `LinkUp`.
-/// - **Bandwidth** may be limited on the sender's own uplink, and on the links that a site shares. Packets
-///   queue for each, and are dropped if they would wait longer than its [`Capacity`] allows.
+/// - **Bandwidth** may be limited on the sender's own uplink, and on the links that a site shares.
+///   Packets queue for each, and are dropped if they would wait longer than its [`Capacity`]
+///   allows.
 ///
-/// `tests/simulator/full.rs` compares this model with [real nodes](crate::world): idle members send 3 % fewer
-/// bytes without loss, and 22 % fewer at 10 % loss. Congestion, flow control across lanes and
-/// duplicate packets (which QUIC drops) are not modelled.
+/// `tests/simulator/full.rs` compares this model with [real nodes](crate::world): idle members send
+/// 3 % fewer bytes without loss, and 22 % fewer at 10 % loss. Congestion, flow control across lanes
+/// and duplicate packets (which QUIC drops) are not modelled.
 ///
 /// `Net` owns the state of all links. It schedules events but never calls into a member; the world
 /// does so, based on the values that `Net` returns.
@@ -156,8 +157,8 @@ impl Net {
         self.uplinks.get(&node).map_or(self.endpoints[node].sent, Bottleneck::carried)
     }
 
-    /// Limits what a member can send, or lifts its limit. An uplink is saturated when it drops a packet, or
-    /// delays one for longer than `tolerated_delay`.
+    /// Limits what a member can send, or lifts its limit. An uplink is saturated when it drops a
+    /// packet, or delays one for longer than `tolerated_delay`.
     pub(super) fn set_bandwidth(
         &mut self,
         node: usize,
@@ -185,15 +186,16 @@ impl Net {
         self.sites.add(members, uplink, downlink, tolerated_delay);
     }
 
-    /// Returns the members whose own or shared links have been saturated, with the last such time of each link.
+    /// Returns the members whose own or shared links have been saturated, with the last such time
+    /// of each link.
     pub(crate) fn saturated(&self) -> impl Iterator<Item = (usize, Mono)> {
         let uplinks = self.uplinks.iter();
         let own = uplinks.filter_map(|(node, uplink)| Some((*node, uplink.saturated_at()?)));
         own.chain(self.sites.saturated())
     }
 
-    /// Queues a packet on the limited links between `node` and `peer`. Returns the time until it has passed them, or
-    /// `None` if it is dropped.
+    /// Queues a packet on the limited links between `node` and `peer`. Returns the time until it
+    /// has passed them, or `None` if it is dropped.
     fn queue(
         &mut self,
         node: usize,

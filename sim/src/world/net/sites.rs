@@ -44,10 +44,11 @@ impl Sites {
         self.0.is_empty()
     }
 
-    /// Queues a packet on the uplink of its source's site, and on the downlink of its destination's site. Returns the
-    /// total delay, or `None` if the packet is dropped.
+    /// Queues a packet on the uplink of its source's site, and on the downlink of its destination's
+    /// site. Returns the total delay, or `None` if the packet is dropped.
     ///
-    /// The packet enters both queues at once, so that the packets of each queue stay in the order of their times.
+    /// The packet enters both queues at once, so that the packets of each queue stay in the order
+    /// of their times.
     pub(super) fn send(
         &mut self,
         source: usize,
@@ -71,7 +72,8 @@ impl Sites {
         Some(delay)
     }
 
-    /// Returns the members of the sites whose links have been saturated, each with the last such time.
+    /// Returns the members of the sites whose links have been saturated, each with the last such
+    /// time.
     pub(super) fn saturated(&self) -> impl Iterator<Item = (usize, Mono)> {
         self.0.iter().flat_map(|site| {
             let links = site.uplink.iter().chain(&site.downlink);

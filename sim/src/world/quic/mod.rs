@@ -29,8 +29,8 @@ pub enum Stack {
     /// Real nodes without a driver, for Ifrit's own tests.
     #[doc(hidden)]
     Node,
-    /// Real [clients](ifrit_driver::Client), with QUIC, TLS and the driver's event loop, on virtual UDP.
-    /// This scales to about 100 members.
+    /// Real [clients](ifrit_driver::Client), with QUIC, TLS and the driver's event loop, on virtual
+    /// UDP. This scales to about 100 members.
     Client,
 }
 
@@ -44,8 +44,8 @@ impl fmt::Display for Stack {
     }
 }
 
-/// Adversary strategies that attack by injecting messages. The others depend on filtering traffic, which
-/// real nodes do not support.
+/// Adversary strategies that attack by injecting messages. The others depend on filtering traffic,
+/// which real nodes do not support.
 pub const SENDING_STRATEGIES: &[&str] = &[
     "false-accuser",
     "chain-accuser",

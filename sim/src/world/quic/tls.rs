@@ -98,8 +98,8 @@ impl SupportedKxGroup for Deterministic {
 /// Length of a key share for P-256, so that handshakes have their real size.
 const KEY_SHARE_LEN: usize = 65;
 
-/// A key exchange whose secret is the XOR of both shares. No simulated attacker reads handshakes, and real
-/// arithmetic would take a third of a run in which members contact the CA.
+/// A key exchange whose secret is the XOR of both shares. No simulated attacker reads handshakes,
+/// and real arithmetic would take a third of a run in which members contact the CA.
 struct Exchange([u8; KEY_SHARE_LEN]);
 
 impl ActiveKeyExchange for Exchange {

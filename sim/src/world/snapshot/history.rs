@@ -26,11 +26,12 @@ pub enum Excuse {
     Bursts,
     /// Their mean round trip took longer than the preset's max round-trip time.
     SlowNetwork,
-    /// The observer's socket overflowed, or the member's while it was not paused. Or a packet waited for the
-    /// member's CPU for longer than the max round-trip time.
+    /// The observer's socket overflowed, or the member's while it was not paused. Or a packet
+    /// waited for the member's CPU for longer than the max round-trip time.
     Overload,
-    /// A link of either member or its site dropped a packet, or delayed one for more than half the max round-trip
-    /// time. This counts only on a link that is too narrow, or until the cluster must have settled after a fault.
+    /// A link of either member or its site dropped a packet, or delayed one for more than half the
+    /// max round-trip time. This counts only on a link that is too narrow, or until the cluster
+    /// must have settled after a fault.
     Bandwidth,
 }
 
@@ -142,7 +143,8 @@ pub struct ConditionHistory {
     starved_at: Vec<Option<Mono>>,
     /// Per member, the time until which severed links may have cut it off.
     cut_until: Vec<Option<Mono>>,
-    /// Per member, the start of its last long pause, and the time by which it has replaced any dead links afterwards.
+    /// Per member, the start of its last long pause, and the time by which it has replaced any dead
+    /// links afterwards.
     pauses: Vec<Option<(Mono, Mono)>>,
     round_trip_max: Duration,
 }
@@ -175,12 +177,14 @@ impl ConditionHistory {
         self.cut_until[member] = Some(until);
     }
 
-    /// Records a pause that begins at `from`, after which `member` may keep severed links until `until`.
+    /// Records a pause that begins at `from`, after which `member` may keep severed links until
+    /// `until`.
     pub(crate) fn record_pause(&mut self, member: usize, from: Mono, until: Mono) {
         self.pauses[member] = Some((from, until));
     }
 
-    /// Returns the time until which a severed link may separate two members. A pause of either prolongs it.
+    /// Returns the time until which a severed link may separate two members. A pause of either
+    /// prolongs it.
     fn severed_until(&self, a: usize, b: usize) -> Option<Mono> {
         let cut = self.cut_until[a].max(self.cut_until[b])?;
         let pauses = [self.pauses[a], self.pauses[b]].into_iter().flatten();
@@ -213,8 +217,8 @@ impl ConditionHistory {
 
     /// Returns `true` if `a` and `b` could exchange probes and records at all times since `since`.
     ///
-    /// No [`Excuse`] may apply to them, and neither may have had a long pause or been starved of CPU time. Both need a
-    /// valid certificate, and a clock within the maximum skew.
+    /// No [`Excuse`] may apply to them, and neither may have had a long pause or been starved of
+    /// CPU time. Both need a valid certificate, and a clock within the maximum skew.
     pub fn could_talk(&self, a: usize, b: usize, since: Mono) -> bool {
         let is_absent = |member: MemberConditions| member.is_paused || member.is_rejected;
         let is_either_absent =

@@ -12,10 +12,11 @@ pub(crate) struct Ledger {
     pub(crate) members: Vec<Entry>,
     /// The last acknowledged patience, or `None` if a restore may have lost it.
     pub(crate) patience_ms: Option<u32>,
-    /// Time since which nothing has happened and nothing has been broken, or `None` during a fault. It lies in
-    /// the future while a restored CA waits for its members.
+    /// Time since which nothing has happened and nothing has been broken, or `None` during a fault.
+    /// It lies in the future while a restored CA waits for its members.
     pub(crate) calm_since: Option<Mono>,
-    /// The commands that the CA has refused although they were in order, each with the calm before it.
+    /// The commands that the CA has refused although they were in order, each with the calm before
+    /// it.
     pub(crate) refusals: Vec<(Duration, String)>,
 }
 

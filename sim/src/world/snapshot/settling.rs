@@ -26,7 +26,8 @@ pub(crate) struct LinkRule {
 }
 
 impl LinkRule {
-    /// Returns the rule for a cluster. There is none for the preset `local`, or a patience below the preset's default.
+    /// Returns the rule for a cluster. There is none for the preset `local`, or a patience below
+    /// the preset's default.
     pub(crate) fn of(preset: Preset, params: &Params) -> Option<Self> {
         let (rate_per_pair, queues_s, patience_s) = match preset {
             Preset::Lan => (2_000, 2, 2),
@@ -43,7 +44,8 @@ impl LinkRule {
         self.rate_per_pair * pairs.max(PAIRS_MIN) as u64
     }
 
-    /// Returns `true` if a link has the rate and the buffer for the `pairs` of members that it separates.
+    /// Returns `true` if a link has the rate and the buffer for the `pairs` of members that it
+    /// separates.
     pub(crate) fn is_wide(&self, link: Capacity, pairs: usize) -> bool {
         let buffer = link.rate as f64 * link.queue.as_secs_f64();
         link.rate >= self.rate_min(pairs) && buffer >= BUFFER_MIN as f64

@@ -37,16 +37,18 @@ pub struct MemberFacts {
     /// expired.
     pub left: Option<Mono>,
     /// End time of the member's last disturbance: packet loss, a pause, added latency, excessive
-    /// clock skew, or an expired certificate. [`Mono::NEVER`] if no end is scheduled, and `Mono::ORIGIN`
-    /// if there was no disturbance.
+    /// clock skew, or an expired certificate. [`Mono::NEVER`] if no end is scheduled, and
+    /// `Mono::ORIGIN` if there was no disturbance.
     pub disturbed_until: Mono,
     /// End time of the member's last pause. A pause within the cluster's patience is not a
     /// disturbance, but the member cannot detect anything until it ends.
     pub paused_until: Mono,
-    /// [`World::overloaded_at`](crate::world::World::overloaded_at) as of the member's last removal,
-    /// or the last overflow of that observer's socket, if it was later. Under a `cpu` entry, it is updated every second.
+    /// [`World::overloaded_at`](crate::world::World::overloaded_at) as of the member's last
+    /// removal, or the last overflow of that observer's socket, if it was later. Under a `cpu`
+    /// entry, it is updated every second.
     pub overloaded_at: Option<Mono>,
-    /// End time of the last period in which the member's lookups fail, or `Mono::ORIGIN` if there was none.
+    /// End time of the last period in which the member's lookups fail, or `Mono::ORIGIN` if there
+    /// was none.
     pub dns_outage_until: Mono,
     /// Expiry time of the member's certificate, if it was issued during the run.
     pub expires: Option<Wall>,
@@ -110,8 +112,8 @@ pub struct FailedStart {
 /// Classification of a removal, in which one member declares another down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RemovalKind {
-    /// The observer or the subject is Byzantine or gone, or the note is from before a restart that took longer than the
-    /// patience.
+    /// The observer or the subject is Byzantine or gone, or the note is from before a restart that
+    /// took longer than the patience.
     Legitimate,
     /// Both members are correct and running, but an assumption of the guarantee does not hold.
     Excused(Excuse),
@@ -131,13 +133,13 @@ pub struct GroundTruth {
     check_window: Duration,
     /// The network conditions and long pauses so far.
     pub history: ConditionHistory,
-    /// Time at which the last timeline disturbance or time-limited adversary ends, or `Mono::ORIGIN` if
-    /// there is none.
+    /// Time at which the last timeline disturbance or time-limited adversary ends, or
+    /// `Mono::ORIGIN` if there is none.
     pub last_disturbance: Mono,
     /// Time at which a fault last began or ended so far, or at which the run started.
     pub last_fault: Mono,
-    /// Time until which the scenario has stressed the cluster so far, by a fault, an attack, a link that is too narrow,
-    /// or a workload that can fill a link.
+    /// Time until which the scenario has stressed the cluster so far, by a fault, an attack, a link
+    /// that is too narrow, or a workload that can fill a link.
     pub stressed_until: Option<Mono>,
     /// Time until which any workload has caused traffic so far.
     pub busy_until: Option<Mono>,
@@ -148,13 +150,15 @@ pub struct GroundTruth {
     /// Whether a fault is in progress: any loss, cut, partition, long pause, clock skew or expired
     /// certificate, round trips above the max round-trip time, or a limit on CPU time or bandwidth.
     pub has_fault: bool,
-    /// Whether hosts and network are healthy for the whole run, apart from pauses and at most 5 % of packet loss.
+    /// Whether hosts and network are healthy for the whole run, apart from pauses and at most 5 %
+    /// of packet loss.
     pub is_healthy: bool,
     /// Time until which messages may take longer than the gossip time.
     pub slow_until: Mono,
     /// The highest slowdown (R25) that a limit on CPU time has caused so far, or 1.
     pub cpu_slowdown: u32,
-    /// Last time at which the scenario has delayed the responses of several members enough to look like congestion.
+    /// Last time at which the scenario has delayed the responses of several members enough to look
+    /// like congestion.
     pub delayed_at: Option<Mono>,
     congestion_memory: Duration,
     /// Whether members may forget each other, because the scenario lets leases or certificates end.
@@ -230,14 +234,15 @@ impl GroundTruth {
         self.stressed_until.is_some_and(|until| at < until + self.settling_time)
     }
 
-    /// Returns the slowdown that the scenario may have caused through congestion (R25), or 1. It applies until the
-    /// members have forgotten the congestion, and for one more detection bound.
+    /// Returns the slowdown that the scenario may have caused through congestion (R25), or 1. It
+    /// applies until the members have forgotten the congestion, and for one more detection bound.
     pub fn congestion_slowdown(&self, now: Mono) -> u32 {
         let is_recent = |at: Mono| now < at + self.congestion_memory + self.grace;
         if self.delayed_at.is_some_and(is_recent) { CONGESTION_SLOWDOWN } else { 1 }
     }
 
-    /// Returns the factor by which bounds grow, because the scenario limits CPU time or causes congestion.
+    /// Returns the factor by which bounds grow, because the scenario limits CPU time or causes
+    /// congestion.
     pub fn slowdown(&self, now: Mono) -> u32 {
         self.cpu_slowdown.max(self.congestion_slowdown(now))
     }
@@ -264,8 +269,8 @@ impl GroundTruth {
         self.facts[member].is_present() && !self.is_disturbed(member, now)
     }
 
-    /// Returns `true` if ever since `since`, `member` has been correct, running and joined, and able
-    /// to [talk](ConditionHistory::could_talk) to a flawless peer.
+    /// Returns `true` if ever since `since`, `member` has been correct, running and joined, and
+    /// able to [talk](ConditionHistory::could_talk) to a flawless peer.
     pub fn is_steady(&self, member: usize, since: Mono) -> bool {
         let fact = &self.facts[member];
         fact.is_present()
@@ -279,8 +284,9 @@ impl GroundTruth {
         self.facts[member].paused_until <= since && self.is_steady(member, since)
     }
 
-    /// Returns `true` if a member that starts now was down for at most the patience, at the same address, and had
-    /// run for a whole liveness check before. Accuracy covers one such interruption.
+    /// Returns `true` if a member that starts now was down for at most the patience, at the same
+    /// address, and had run for a whole liveness check before. Accuracy covers one such
+    /// interruption.
     pub(crate) fn is_quick_restart(&self, member: usize, patience: Duration, now: Mono) -> bool {
         let fact = &self.facts[member];
         let (Some(started), Some(crashed)) = (fact.started, fact.crashed) else { return false };

@@ -15,7 +15,8 @@ const CLUSTER: &str = "beside";
 const GOSSIP_INTERVAL: Duration = Duration::from_secs(1);
 
 pub async fn run(me: usize, extension: f64, mut commands: Commands) -> Result<()> {
-    // With the default initial interval, a new cluster would detect crashes later than one that has run for a while.
+    // With the default initial interval, a new cluster would detect crashes later than one that has
+    // run for a while.
     let mut detector =
         FailureDetectorConfig { initial_interval: GOSSIP_INTERVAL, ..Default::default() };
     // The threshold is a multiple of the mean interval between heartbeats.

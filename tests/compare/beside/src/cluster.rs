@@ -56,7 +56,8 @@ struct ProcessCluster {
     alive: Vec<usize>,
     /// Peers in each member's view.
     views: Vec<BTreeSet<usize>>,
-    /// Peers to which each member gives no work, even if they are in its view. Only Ifrit has this state.
+    /// Peers to which each member gives no work, even if they are in its view. Only Ifrit has this
+    /// state.
     draining: Vec<BTreeSet<usize>>,
     values: Vec<Value>,
     lines: Receiver<(usize, Instant, String)>,
@@ -127,8 +128,8 @@ impl ProcessCluster {
         println!("{label}\t{value}");
     }
 
-    /// Starts all members, using the first member as the seed. Returns the usage before the others start, and the
-    /// time that the views take to converge.
+    /// Starts all members, using the first member as the seed. Returns the usage before the others
+    /// start, and the time that the views take to converge.
     fn start(&mut self) -> Result<(Usage, Duration)> {
         self.spawn(0)?;
         self.run_for(Duration::from_secs(1));
@@ -141,7 +142,8 @@ impl ProcessCluster {
 
     /// Measures the costs of the start, of an idle member, of values and of an attack.
     fn costs(&mut self, (before, convergence): (Usage, Duration)) -> Result<()> {
-        // Ifrit opens most of its connections after the views have converged, so the start includes `SETTLE`.
+        // Ifrit opens most of its connections after the views have converged, so the start includes
+        // `SETTLE`.
         let settled = self.usage()?;
         let cpu = (settled.cpu - before.cpu) / self.count as u32;
         let sent = (settled.bytes - before.bytes) / self.count as u64;
@@ -153,7 +155,8 @@ impl ProcessCluster {
         let rate = self.load("idle", &settled)?;
         self.report("idle: memory, kB", self.memory()?);
 
-        // The other clusters wait, because serf under attack would take the CPU from this measurement.
+        // The other clusters wait, because serf under attack would take the CPU from this
+        // measurement.
         if ["ifrit", "chitchat"].contains(&self.kind.as_str()) {
             self.share(rate)?;
         } else {
@@ -395,7 +398,8 @@ impl ProcessCluster {
         Ok(())
     }
 
-    /// Measures the time to detect a crash, and its price: the longest pause that is not taken for a crash.
+    /// Measures the time to detect a crash, and its price: the longest pause that is not taken for
+    /// a crash.
     fn timeouts(&mut self, label: &str) -> Result<()> {
         let mut earliest = TIMEOUT;
         let mut delays = Vec::new();
@@ -407,7 +411,8 @@ impl ProcessCluster {
         }
         self.report(&format!("{label}: crash detection time, s"), spread(delays));
 
-        // Until it ends, a pause looks like a crash. The earliest report of a crash is thus an upper bound.
+        // Until it ends, a pause looks like a crash. The earliest report of a crash is thus an
+        // upper bound.
         let mut pause = PAUSE_STEP * earliest.div_duration_f64(PAUSE_STEP) as u32;
         while !self.survives(pause)? {
             pause = pause
@@ -418,7 +423,8 @@ impl ProcessCluster {
         Ok(())
     }
 
-    /// Crashes a member's machine, and returns the times until the first and the last member report it.
+    /// Crashes a member's machine, and returns the times until the first and the last member report
+    /// it.
     fn crash(&mut self) -> Result<(Duration, Duration)> {
         self.until("convergence", Self::is_complete)?;
         let victim = self.alive.remove(self.alive.len() / 2);
@@ -453,8 +459,8 @@ impl ProcessCluster {
         Ok(true)
     }
 
-    /// Drops most packets that one member sends from its port, and measures how many peers list that member,
-    /// and how many give it work.
+    /// Drops most packets that one member sends from its port, and measures how many peers list
+    /// that member, and how many give it work.
     fn loss(&mut self) -> Result<()> {
         let victim = self.count / 2;
         let rules = format!(

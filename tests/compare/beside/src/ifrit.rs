@@ -22,8 +22,8 @@ pub const AGENT: &str = "ifrit agent";
 const PATIENCE: f64 = 2.0;
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// Creates an identity for each member and saves it under `dir`. The cluster's patience is `extension` seconds
-/// longer than the default.
+/// Creates an identity for each member and saves it under `dir`. The cluster's patience is
+/// `extension` seconds longer than the default.
 pub fn enrol(count: usize, extension: f64, dir: &Path) -> Result<()> {
     let now = Wall::from_unix_millis(SystemTime::UNIX_EPOCH.elapsed()?.as_millis() as u64);
     let cluster = ClusterId(generate_key().scalar());

@@ -1,5 +1,6 @@
 //! Runs clusters of Ifrit, foca, chitchat and serf side by side, with one process per member, and
-//! prints a comparison table. Requires Linux. docs/internals/benchmarks.md has the command, and explains the rows.
+//! prints a comparison table. Requires Linux. docs/internals/benchmarks.md has the command, and
+//! explains the rows.
 
 mod chitchat;
 mod cluster;
@@ -70,7 +71,8 @@ impl Results {
     fn run_all(&mut self, count: &str) -> Result<()> {
         self.run_timeouts("default timeouts", count, [0.0; _])?;
 
-        // Serf's agent has no setting for its timeout, so the others are adjusted to survive the same pause as serf.
+        // Serf's agent has no setting for its timeout, so the others are adjusted to survive the
+        // same pause as serf.
         let target = self.longest_pause(serf::ENCRYPTED)?;
         let mut extensions = [0.0; _];
         for (kind, extension) in CONTENDERS.iter().zip(&mut extensions) {
@@ -87,8 +89,8 @@ impl Results {
 
     /// Measures the timeouts, each extended by the given seconds.
     ///
-    /// Each of Ifrit's clusters has the machine to itself. Beside 160 other members, its members may wait for a CPU,
-    /// and then stretch their timeouts (R25).
+    /// Each of Ifrit's clusters has the machine to itself. Beside 160 other members, its members
+    /// may wait for a CPU, and then stretch their timeouts (R25).
     fn run_timeouts(
         &mut self,
         experiment: &str,
@@ -105,7 +107,8 @@ impl Results {
         self.run(experiment, count, &others)
     }
 
-    /// Runs an experiment on concurrent new clusters, each with its contender and the extension of its timeout.
+    /// Runs an experiment on concurrent new clusters, each with its contender and the extension of
+    /// its timeout.
     fn run(
         &mut self,
         experiment: &str,

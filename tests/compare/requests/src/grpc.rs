@@ -33,7 +33,8 @@ const TUNED_WINDOW: u32 = 8 * 1024 * 1024;
 pub enum Tuning {
     /// The defaults of tonic and of this machine.
     Default,
-    /// One of the kernel's congestion control algorithms, with windows that suit a long path. This needs root.
+    /// One of the kernel's congestion control algorithms, with windows that suit a long path. This
+    /// needs root.
     LongPath(&'static str),
     /// The defaults, with tower's concurrency limit and load shedding on the server.
     Limited,
@@ -153,7 +154,8 @@ pub async fn serve(bind: SocketAddr, tuning: Tuning, certs: &Certs) -> Result<So
         .initial_stream_window_size(tuning.window())
         .initial_connection_window_size(tuning.window());
 
-    // These are tower's layers. Nothing waits for a permit, so the limit leaves as many requests to wait for a worker.
+    // These are tower's layers. Nothing waits for a permit, so the limit leaves as many requests to
+    // wait for a worker.
     if let Tuning::Limited = tuning {
         server = server.concurrency_limit_per_connection(2 * WORKERS).load_shed(true);
     }

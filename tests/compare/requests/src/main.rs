@@ -1,12 +1,13 @@
-//! Compares Ifrit with plain quinn (using the same windows) and with tonic over mutual TLS (the Go library's
-//! stack). Each server is a separate process on this machine. Rounds are interleaved so that machine noise
-//! affects all stacks equally, and results are medians.
+//! Compares Ifrit with plain quinn (using the same windows) and with tonic over mutual TLS (the Go
+//! library's stack). Each server is a separate process on this machine. Rounds are interleaved so
+//! that machine noise affects all stacks equally, and results are medians.
 //!
 //! ```sh
 //! cargo run --release --manifest-path tests/compare/Cargo.toml --bin requests -- [ROUNDS [STACK]...]
 //! ```
 //!
-//! With the argument `overload`, `throughput` or `sharing`, it runs a comparison of [`wan`] instead, which needs root.
+//! With the argument `overload`, `throughput` or `sharing`, it runs a comparison of [`wan`]
+//! instead, which needs root.
 
 mod bare;
 mod certs;

@@ -1,7 +1,8 @@
 //! An emulated network path between two sockets of this machine, for UDP and TCP alike.
 //!
-//! Both ends bind to the address of a TUN device, and send to its *mirror*, the next address. The device's reader swaps
-//! the source and destination of each packet, which keeps its checksums valid, and delivers it late or not at all.
+//! Both ends bind to the address of a TUN device, and send to its *mirror*, the next address. The
+//! device's reader swaps the source and destination of each packet, which keeps its checksums
+//! valid, and delivers it late or not at all.
 
 use anyhow::{Context, Result};
 use std::{
@@ -32,7 +33,8 @@ pub struct Shape {
     pub queue: Duration,
 }
 
-/// A path, with the addresses to which its two ends bind. A UDP stack and a TCP stack can share them.
+/// A path, with the addresses to which its two ends bind. A UDP stack and a TCP stack can share
+/// them.
 pub struct Path {
     pub server: SocketAddr,
     pub client: SocketAddr,
@@ -61,7 +63,8 @@ impl Path {
         Ok(Self { server: (ip, SERVER_PORT).into(), client: (ip, CLIENT_PORT).into(), carried })
     }
 
-    /// Returns the bytes of TCP and of UDP that the path has carried to the server since the last call.
+    /// Returns the bytes of TCP and of UDP that the path has carried to the server since the last
+    /// call.
     pub fn take_carried(&self) -> (usize, usize) {
         (self.carried.tcp.swap(0, Ordering::Relaxed), self.carried.udp.swap(0, Ordering::Relaxed))
     }
@@ -86,7 +89,8 @@ fn forward(device: &Arc<SyncDevice>, shape: Shape, carried: &Carried) {
         let len = device.recv(&mut packet).expect("cannot read from the TUN device");
         packet.truncate(len);
 
-        // Only IPv4 without options has its protocol at 9, its addresses at 12 and 16, and the destination port at 22.
+        // Only IPv4 without options has its protocol at 9, its addresses at 12 and 16, and the
+        // destination port at 22.
         if packet[0] != 0x45 {
             continue;
         }

@@ -23,7 +23,8 @@ const IMAGES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../docs/images"
 /// The offered loads, as multiples of the capacity.
 const LOADS: [f64; 6] = [0.5, 0.8, 1.1, 2.0, 5.0, 10.0];
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// Only the requests that complete in the last part of a run count. At 110 %, the queue reaches the timeout after 20 s.
+/// Only the requests that complete in the last part of a run count. At 110 %, the queue reaches the
+/// timeout after 20 s.
 const WARM_UP: Duration = Duration::from_secs(25);
 const STEADY: Duration = Duration::from_secs(10);
 const NARROW: Shape = Shape {
@@ -65,8 +66,8 @@ impl Pair {
     }
 }
 
-/// Measures the requests that complete in time against the offered load. Each stack runs with and without a
-/// concurrency limit on its handler.
+/// Measures the requests that complete in time against the offered load. Each stack runs with and
+/// without a concurrency limit on its handler.
 pub async fn overload(certs: &Certs) -> Result<()> {
     let upload = workloads::upload();
     let link_capacity = NARROW.bytes_per_second / upload.len() as f64;

@@ -135,7 +135,8 @@ pub async fn requests(
     Ok(f64::from(total) / began.elapsed().as_secs_f64())
 }
 
-/// Starts a small request every 2 ms, whether or not the earlier ones have completed, and times each.
+/// Starts a small request every 2 ms, whether or not the earlier ones have completed, and times
+/// each.
 async fn latencies(client: &impl Contender) -> Result<Vec<Duration>> {
     let began = Instant::now();
     let mut ticks = tokio::time::interval(Duration::from_millis(2));

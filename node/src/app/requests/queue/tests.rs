@@ -34,7 +34,8 @@ impl Permits {
         self.queues.next(self.now, |()| self.capacity).map(|(id, _)| id)
     }
 
-    /// Returns a queue whose only permit is held by entry 0, and which stands for Alice for the next 5.6 s.
+    /// Returns a queue whose only permit is held by entry 0, and which stands for Alice for the
+    /// next 5.6 s.
     fn standing() -> Self {
         let mut permits = Self::new(1);
         assert!(permits.enter(ALICE, 0) && !permits.enter(ALICE, 1));

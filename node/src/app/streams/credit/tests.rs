@@ -163,7 +163,8 @@ fn burst_after_a_pause_hardly_raises_the_read_rate() {
     const CHUNK: u64 = 1000;
     let (mut rate, mut now) = (ReadRate::default(), Mono::ORIGIN);
 
-    // A window has eight chunks. The reader takes one chunk per second, but pauses at each position in turn.
+    // A window has eight chunks. The reader takes one chunk per second, but pauses at each position
+    // in turn.
     for position in 0..8 {
         let delays = [1; 16].into_iter().chain([1].repeat(position)).chain([8]).chain([0; 7]);
         for delay in delays {

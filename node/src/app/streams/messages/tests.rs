@@ -433,7 +433,8 @@ fn stream_flood_does_not_starve_other_peers() {
     assert!(opened <= STREAMS_TOTAL);
 }
 
-/// Lets member 1 use up its share of member 2's incoming streams with streams that only member 2 keeps.
+/// Lets member 1 use up its share of member 2's incoming streams with streams that only member 2
+/// keeps.
 fn use_up_share(world: &mut World) {
     for _ in 0..STREAMS_TOTAL.div_ceil(3) {
         let (local, _) = open_and_accept(world, 1, 2);

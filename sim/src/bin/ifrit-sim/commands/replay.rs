@@ -26,8 +26,8 @@ Examples:
   ifrit-sim replay member.trace --member web-3 --from 60s --until 70s --steps
   ifrit-sim replay member.trace --timeline --json | jq 'select(.event == \"down\")'")]
 pub(crate) struct Args {
-    /// Recordings from `ifrit agent --record`, whose timelines are merged, or one trace from `ifrit-sim run
-    /// --trace`. If the file is a scenario, it is run instead
+    /// Recordings from `ifrit agent --record`, whose timelines are merged, or one trace from
+    /// `ifrit-sim run --trace`. If the file is a scenario, it is run instead
     #[arg(required = true)]
     files: Vec<PathBuf>,
     /// For a scenario, run only this seed

@@ -20,8 +20,8 @@ Examples:
   ifrit-sim report friday.ftrace --out friday.html
   ifrit-sim report web-1.trace web-2.trace --out incident.html")]
 pub(crate) struct Args {
-    /// Recordings from `ifrit agent --record`, or one trace from `ifrit-sim run --trace`. If the file is a
-    /// scenario, it is run with its first seed
+    /// Recordings from `ifrit agent --record`, or one trace from `ifrit-sim run --trace`. If the
+    /// file is a scenario, it is run with its first seed
     #[arg(required = true)]
     files: Vec<PathBuf>,
     /// The HTML file to write

@@ -33,8 +33,8 @@ pub(crate) struct Args {
     /// Stop after this many counterexamples
     #[arg(long, default_value_t = 1)]
     finds: usize,
-    /// Exclude `clocks` (clock skew, false timestamps, expiry) or `faults` (packet loss, crashes, joins, pauses,
-    /// expiry, duplicated members, severed links, published values)
+    /// Exclude `clocks` (clock skew, false timestamps, expiry) or `faults` (packet loss, crashes,
+    /// joins, pauses, expiry, duplicated members, severed links, published values)
     #[arg(long, value_delimiter = ',')]
     without: Vec<Exclusion>,
     /// Directory for the counterexamples, which are written as scenario files

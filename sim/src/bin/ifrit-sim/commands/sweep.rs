@@ -1,4 +1,5 @@
-//! `sweep FILE…`: runs many seeds and parameters, on one or more machines, and compares the results.
+//! `sweep FILE…`: runs many seeds and parameters, on one or more machines, and compares the
+//! results.
 
 use super::{
     CommandResult,
@@ -44,8 +45,8 @@ pub(crate) struct Args {
     /// Write a CSV file with one row per run
     #[arg(long, value_name = "OUT.csv")]
     csv: Option<PathBuf>,
-    /// Write an SVG plot of a metric against the first key that has several values. Each combination of the other
-    /// keys gets its own line
+    /// Write an SVG plot of a metric against the first key that has several values. Each
+    /// combination of the other keys gets its own line
     #[arg(long, value_name = "OUT.svg")]
     plot: Option<PathBuf>,
     /// The metric to plot
@@ -132,7 +133,8 @@ pub(crate) fn run(args: &Args) -> CommandResult {
     tally.finish()
 }
 
-/// Returns one job per scenario, combination of settings and seed, restricted to the selected shard.
+/// Returns one job per scenario, combination of settings and seed, restricted to the selected
+/// shard.
 fn select_jobs(args: &Args, study: &Study) -> Result<Vec<Job>, String> {
     let combinations = study.combinations();
     let mut jobs = Vec::new();

@@ -1,4 +1,5 @@
-//! The theme `deployments`, which varies how a cluster is laid out and used, rather than what breaks.
+//! The theme `deployments`, which varies how a cluster is laid out and used, rather than what
+//! breaks.
 
 use super::{Draft, line};
 use ifrit_core::params::{ClusterSpec, Preset};
@@ -11,7 +12,8 @@ pub(super) fn deployments(draft: &mut Draft) {
     layout(draft);
 }
 
-/// Newcomers, often more than there are members, start at a site that may be distant or behind a firewall.
+/// Newcomers, often more than there are members, start at a site that may be distant or behind a
+/// firewall.
 fn scale_out(draft: &mut Draft) {
     draft.size(2, 5);
     draft.until_s = 75;
@@ -46,7 +48,8 @@ fn scale_out(draft: &mut Draft) {
     draft.at(26, "{ load = { members = { group = \"new\" }, interval = \"1s\", for = \"45s\" } }");
 }
 
-/// All members start at once without a CA. They share a list of seeds or a name, of which one host may be dead.
+/// All members start at once without a CA. They share a list of seeds or a name, of which one host
+/// may be dead.
 fn first_start(draft: &mut Draft) {
     draft.size(3, 20);
     draft.until_s = 30;
@@ -101,7 +104,8 @@ fn leader(draft: &mut Draft) {
     draft.at(1, "{ send = { members = { group = \"callers\" }, to = { ids = [0] } } }");
     line(&mut draft.tables, format_args!("period = \"{period_ms}ms\""));
 
-    // A member must not be the only seed if frequent callers can occupy all its links, including the reserve for newcomers.
+    // A member must not be the only seed if frequent callers can occupy all its links, including
+    // the reserve for newcomers.
     let seeds = if period_ms < 10_000 && limit < 100 { "0, 1" } else { "0" };
     let at = 2 + draft.rng.below(30);
     draft.at(at, &format!("{{ join = {{ count = 2, through = [{seeds}] }} }}"));

@@ -1,8 +1,9 @@
-//! Themes for the [invariants of identity](crate::invariant::identity): a history of faults and commands around the
-//! real CA, their end, and then one routine operation, because damage may be latent.
+//! Themes for the [invariants of identity](crate::invariant::identity): a history of faults and
+//! commands around the real CA, their end, and then one routine operation, because damage may be
+//! latent.
 //!
-//! Faults of identity appear where two ordinary events coincide. So a history has few kinds of step, aims most of
-//! them at one member, and often leaves no time between them.
+//! Faults of identity appear where two ordinary events coincide. So a history has few kinds of
+//! step, aims most of them at one member, and often leaves no time between them.
 
 use super::{Draft, line};
 use crate::invariant::identity::BOUND;
@@ -113,8 +114,8 @@ pub(super) fn history(draft: &mut Draft) {
     history.recover();
 }
 
-/// Theme: the seeds from 0 to 9,999 enumerate all sequences of four of the CA's steps, one per decimal digit. Each
-/// further 10,000 seeds repeat them with another interval or admission.
+/// Theme: the seeds from 0 to 9,999 enumerate all sequences of four of the CA's steps, one per
+/// decimal digit. Each further 10,000 seeds repeat them with another interval or admission.
 pub(super) fn ca_steps(draft: &mut Draft) {
     let seed = draft.seed;
     let interval_ms = [6_000, 100, 35_000][(seed / 10_000 % 3) as usize];

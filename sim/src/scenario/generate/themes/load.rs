@@ -1,10 +1,10 @@
 //! The theme for the invariant `isolation`: applications under load, on a healthy network.
 //!
-//! Heartbeats run between all members, and requests to the owners of keys. A few random loads join them,
-//! most of them on one link, and some members then crash or leave.
+//! Heartbeats run between all members, and requests to the owners of keys. A few random loads join
+//! them, most of them on one link, and some members then crash or leave.
 //!
-//! One scenario in five instead strains a deployment for a long time, and expects enough calls to succeed. One in
-//! ten has a workload that only looks overloaded.
+//! One scenario in five instead strains a deployment for a long time, and expects enough calls to
+//! succeed. One in ten has a workload that only looks overloaded.
 
 use super::{Draft, ScenarioRng, line};
 use core::fmt::Write as _;
@@ -75,7 +75,8 @@ fn strained(draft: &mut Draft) {
 
     let (latency_ms, steps, expected) = match rng.below(3) {
         0 => {
-            // The link carries ten calls a second. The first two timeouts pass before the overload is steady.
+            // The link carries ten calls a second. The first two timeouts pass before the overload
+            // is steady.
             let bytes = rng.pick(&[4 * KIB, 64 * KIB]);
             let rate = rng.pick(&[11, 15, 30, 100]);
             let narrow = format!("bandwidth = {{ rate = {} }}", bytes * 11 + 5 * KIB);
@@ -119,7 +120,8 @@ fn strained(draft: &mut Draft) {
     *until_s = steps.iter().map(|(at, _)| *at).max().unwrap_or(0) + 40;
 }
 
-/// Slow handlers, long polls, a slow tail, a pool of workers or hedged requests. Their handler may stall once.
+/// Slow handlers, long polls, a slow tail, a pool of workers or hedged requests. Their handler may
+/// stall once.
 fn not_overloaded(draft: &mut Draft) {
     let Draft { rng, tables, until_s, .. } = draft;
     let timeout_ms = rng.pick(&[1_000, 1_000, 2_000]);
@@ -159,8 +161,8 @@ fn not_overloaded(draft: &mut Draft) {
     *until_s = span_s + 5;
 }
 
-/// Returns the actions, with their times, by which some members exit and restart one after the other.
-/// Member 0 is everybody's contact, and stays.
+/// Returns the actions, with their times, by which some members exit and restart one after the
+/// other. Member 0 is everybody's contact, and stays.
 fn exits(rng: &mut ScenarioRng, members: u64) -> Vec<(u64, String)> {
     let count = rng.pick(&[0, 0, 1, 2]).min(members - 1);
     let exit = rng.pick(&["leave", "leave", "leave", "crash"]);

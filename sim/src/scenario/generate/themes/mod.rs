@@ -82,7 +82,8 @@ const WEIGHTS: &[(usize, Theme)] = &[
     (2, sites::sites),
 ];
 
-/// Returns the themes in turn, so that a sweep has each in its exact share. A random choice can miss the rare ones.
+/// Returns the themes in turn, so that a sweep has each in its exact share. A random choice can
+/// miss the rare ones.
 fn theme_in_turn(turn: u64) -> Theme {
     /// A prime above the sum of the weights, so that consecutive turns differ, and all are reached.
     const STRIDE: u64 = 101;
@@ -257,7 +258,8 @@ fn small(draft: &mut Draft) {
     draft.crash_selected(at, "{ ids = [1] }");
 }
 
-/// Theme: an attacker rebuts at about the timeout, again and again, while its rate limit is exhausted (R5).
+/// Theme: an attacker rebuts at about the timeout, again and again, while its rate limit is
+/// exhausted (R5).
 fn late_rebuttals(draft: &mut Draft) {
     draft.size(10, 12);
     draft.preset = Preset::Lan;
@@ -328,8 +330,8 @@ fn regions(draft: &mut Draft) {
     draft.crash(at);
 }
 
-/// Theme: some paths are cut, slow or lossy, perhaps during churn or with small buffers, and a member
-/// crashes.
+/// Theme: some paths are cut, slow or lossy, perhaps during churn or with small buffers, and a
+/// member crashes.
 fn paths(draft: &mut Draft) {
     draft.size(6, 24);
     let limit = draft.rng.pick(&["", "", "receive_buffer = 4", "bandwidth = 20000"]);
@@ -444,8 +446,8 @@ fn sparse(draft: &mut Draft) {
     draft.crash(from + 12);
 }
 
-/// Theme: members 0 and 1 reach each other only through relays, of which the attacker is the fastest. Member 1 pauses
-/// until it is down, and must then return through the other relays.
+/// Theme: members 0 and 1 reach each other only through relays, of which the attacker is the
+/// fastest. Member 1 pauses until it is down, and must then return through the other relays.
 fn relays(draft: &mut Draft) {
     draft.size(8, 14);
     draft.preset = Preset::Lan;
@@ -469,8 +471,8 @@ fn relays(draft: &mut Draft) {
     line(tables, format_args!("\n[expect]\nview_min = 1.0"));
 }
 
-/// Theme: a contact pauses for at most the patience while a newcomer syncs with it. No message between the
-/// two may be lost.
+/// Theme: a contact pauses for at most the patience while a newcomer syncs with it. No message
+/// between the two may be lost.
 fn joins(draft: &mut Draft) {
     draft.size(4, 30);
     draft.preset = Preset::Lan;

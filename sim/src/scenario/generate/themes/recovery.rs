@@ -1,7 +1,8 @@
-//! Themes for the invariant `recovery`: up to three faults, which may overlap and repeat, and then calm.
+//! Themes for the invariant `recovery`: up to three faults, which may overlap and repeat, and then
+//! calm.
 //!
-//! Members greet each member that is reported up, and publish a value that must get past the last fault.
-//! When the bound has passed, they all greet each other.
+//! Members greet each member that is reported up, and publish a value that must get past the last
+//! fault. When the bound has passed, they all greet each other.
 
 use super::{Draft, ScenarioRng, line};
 use crate::invariant::recovery::{BOUND, OUTCOME_TIMEOUT};
@@ -78,7 +79,8 @@ enum Restart {
 /// The actions of a history, each with its time in milliseconds.
 type Steps = Vec<(u64, String)>;
 
-/// Given the number of members, returns the steps of the faults, and the time at which the last fault ends.
+/// Given the number of members, returns the steps of the faults, and the time at which the last
+/// fault ends.
 type Faults = fn(&mut ScenarioRng, u64) -> (Steps, u64);
 
 fn history(draft: &mut Draft, faults: Faults, sizes: &[u64], links: &str) {

@@ -1,4 +1,5 @@
-//! The theme `sites`: some members share slow links with deep queues, and are shaken until they must settle.
+//! The theme `sites`: some members share slow links with deep queues, and are shaken until they
+//! must settle.
 
 use super::{Draft, deployments::group, line};
 use crate::world::snapshot::settling::{self, LinkRule};
@@ -64,7 +65,8 @@ fn add_site(draft: &mut Draft, pairs: u64) {
     }
 }
 
-// Each of the following faults begins at `at`, and returns its end. The site's members are those from `first` on.
+// Each of the following faults begins at `at`, and returns its end. The site's members are those
+// from `first` on.
 
 fn outage(draft: &mut Draft, at: u64, _first: u64) -> u64 {
     let span = draft.rng.pick(&[1, 2, 5, 20, 70]);

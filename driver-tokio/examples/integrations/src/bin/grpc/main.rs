@@ -1,5 +1,5 @@
-//! Three gRPC servers behind a balancer, through a rolling restart and crashes. The service is gRPC's health check,
-//! which needs no code generation.
+//! Three gRPC servers behind a balancer, through a rolling restart and crashes. The service is
+//! gRPC's health check, which needs no code generation.
 
 mod transport;
 

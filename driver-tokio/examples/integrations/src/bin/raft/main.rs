@@ -1,5 +1,5 @@
-//! A replicated key-value store with three voters, through crashes and a rolling restart. A client writes all the
-//! time, and after each step every running voter must have every confirmed write.
+//! A replicated key-value store with three voters, through crashes and a rolling restart. A client
+//! writes all the time, and after each step every running voter must have every confirmed write.
 
 mod network;
 mod store;
@@ -101,7 +101,8 @@ fn value_of(key: u64) -> String {
     format!("{key:08}").repeat(512)
 }
 
-/// Writes one key after the other. A write is idempotent, so after any error it goes to the next voter.
+/// Writes one key after the other. A write is idempotent, so after any error it goes to the next
+/// voter.
 async fn write(topic: TopicClient, voters: Vec<MemberId>, progress: watch::Sender<Progress>) {
     let mut next_key = 0;
     for leader in voters.into_iter().cycle() {

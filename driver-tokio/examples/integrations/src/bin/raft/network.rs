@@ -1,7 +1,7 @@
 //! openraft's network on top of Ifrit. A `MemberId` serves as the node id.
 //!
-//! Raft trusts its peers. If your cluster has members that you do not trust, give the voters a role, and check it
-//! in the handlers with `Context::require_role`.
+//! Raft trusts its peers. If your cluster has members that you do not trust, give the voters a
+//! role, and check it in the handlers with `Context::require_role`.
 
 use crate::store::{Data, Disk, Put, Raft, Types};
 use anyhow::Result;
@@ -50,7 +50,8 @@ enum AppendReply {
 
 /// Starts a member and its Raft node.
 pub async fn start(builder: Builder, disk: Disk, config: Config) -> Result<(Client, Raft)> {
-    // Raft needs the client, and the handlers need Raft. Peers see the member only once it has them.
+    // Raft needs the client, and the handlers need Raft. Peers see the member only once it has
+    // them.
     let me = builder.start_unannounced().await?;
     let network = Network(me.topic(TOPIC)?);
     let raft =

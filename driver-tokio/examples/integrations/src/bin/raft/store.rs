@@ -1,5 +1,5 @@
-//! A log and a key-value state machine in memory. They stand in for a disk, so they survive a simulated crash.
-//! Nothing here concerns Ifrit.
+//! A log and a key-value state machine in memory. They stand in for a disk, so they survive a
+//! simulated crash. Nothing here concerns Ifrit.
 
 use futures_util::{Stream, TryStreamExt};
 use ifrit::MemberId;

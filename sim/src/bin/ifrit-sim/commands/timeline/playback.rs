@@ -1,4 +1,5 @@
-//! The playback of the recordings of real members, aligned as in [their timeline](super::recordings).
+//! The playback of the recordings of real members, aligned as in [their
+//! timeline](super::recordings).
 
 use super::{
     recordings::{Members, REVIEW_INTERVAL, Survey, notifications},

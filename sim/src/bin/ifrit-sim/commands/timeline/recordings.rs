@@ -1,7 +1,7 @@
 //! The timeline of the recordings of real members.
 //!
-//! Each recording is replayed twice. The first pass, the [`Survey`], collects the members' names, so
-//! that a member has its name even in the lines before the recorded member learnt it.
+//! Each recording is replayed twice. The first pass, the [`Survey`], collects the members' names,
+//! so that a member has its name even in the lines before the recorded member learnt it.
 //!
 //! Several recordings are aligned by their wall clocks at their starts, and then follow their
 //! monotonic clocks. Their order is therefore only as exact as the hosts' clocks were.
@@ -80,7 +80,8 @@ pub(in crate::commands) fn print(
     Ok(results)
 }
 
-/// Prints the lines of all recordings in order of time. A replay cannot be suspended, so each has a thread.
+/// Prints the lines of all recordings in order of time. A replay cannot be suspended, so each has a
+/// thread.
 fn merge(readers: Vec<Reader<'_>>, recordings: &[Vec<u8>], mut printer: Printer) {
     thread::scope(|scope| {
         let mut sources = Vec::new();

@@ -15,15 +15,15 @@ pub(in crate::commands) struct Selection {
     /// Print the events with their times, and why each member went down
     #[arg(long)]
     timeline: bool,
-    /// Print only what concerns this member, and its state at the end. Give a name or an id prefix, or in a
-    /// simulation the member's number
+    /// Print only what concerns this member, and its state at the end. Give a name or an id prefix,
+    /// or in a simulation the member's number
     #[arg(long, value_name = "NAME")]
     pub(super) member: Option<String>,
     /// In a simulation, print only what this member saw
     #[arg(long, value_name = "N")]
     pub(super) observer: Option<usize>,
-    /// Start at this time, given as a duration since the start (90s) or, for recordings, in UTC (12:00:00,
-    /// 2026-05-01T12:00:00)
+    /// Start at this time, given as a duration since the start (90s) or, for recordings, in UTC
+    /// (12:00:00, 2026-05-01T12:00:00)
     #[arg(long, value_name = "TIME")]
     pub(super) from: Option<Time>,
     /// Stop at this time
@@ -54,7 +54,8 @@ impl Selection {
         Self { from: self.from.map(date), until: self.until.map(date), ..self.clone() }
     }
 
-    /// Returns `true` if `moment` is in the selected period, whose times must be [dated](Self::dated).
+    /// Returns `true` if `moment` is in the selected period, whose times must be
+    /// [dated](Self::dated).
     pub(super) fn includes(&self, moment: Moment) -> bool {
         let compare = |time| match time {
             Time::Elapsed(elapsed) => elapsed.cmp(&moment.elapsed),

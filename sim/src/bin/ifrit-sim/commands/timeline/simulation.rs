@@ -1,4 +1,5 @@
-//! The timeline of a simulated run: its faults, what each correct member saw, and what checks found.
+//! The timeline of a simulated run: its faults, what each correct member saw, and what checks
+//! found.
 
 use super::{
     cast::Cast,
@@ -284,7 +285,8 @@ impl Listener for SimulationTimeline {
         }
     }
 
-    /// Prints the first violation of each invariant. Whether an expectation is met is not known yet.
+    /// Prints the first violation of each invariant. Whether an expectation is met is not known
+    /// yet.
     fn on_witness(&mut self, snapshot: &WorldSnapshot<'_>, witness: &Violation) {
         if !witness.invariant.starts_with("expect.") {
             let entry = Entry::Violation {
