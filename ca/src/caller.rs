@@ -203,6 +203,6 @@ pub(super) fn latest_record(
     key: &PublicKey,
 ) -> Result<Option<CertificateRecord>, CaError> {
     let Some(serial) = by_key.get(&key.0[..])? else { return Ok(None) };
-    let row = issued.get(serial.value())?.ok_or(CaError::damaged("issued"))?;
+    let row = issued.get(serial.value())?.ok_or_else(|| CaError::damaged("issued"))?;
     CertificateRecord::decode(row.value()).map(Some)
 }

@@ -665,7 +665,8 @@ fn read_authority(dir: &Path, db: &Database) -> Result<Authority, CaError> {
 
     let root = read_meta(db, "root")?.ok_or_else(|| CaError(Reason::Missing(dir.into())))?;
     let scalar = read_meta(db, "key")?.and_then(|scalar| scalar.try_into().ok());
-    let key = scalar.as_ref().and_then(P256Signer::from_scalar).ok_or(CaError::damaged("key"))?;
+    let key =
+        scalar.as_ref().and_then(P256Signer::from_scalar).ok_or_else(|| CaError::damaged("key"))?;
     Ok(Authority::open(key, &root)?)
 }
 

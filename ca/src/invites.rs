@@ -164,7 +164,7 @@ impl Ca {
                 find(&invites, id)?.ok_or_else(|| CaError(Reason::NoInvite(id.to_owned())))?;
             let stored =
                 invites.get(&invite_hash[..])?.map(|stored| InviteRecord::decode(stored.value()));
-            let mut stored = stored.transpose()?.ok_or(CaError::damaged("invites"))?;
+            let mut stored = stored.transpose()?.ok_or_else(|| CaError::damaged("invites"))?;
 
             stored.withdrawn = true;
             invites.insert(&invite_hash[..], &stored.encode()[..])?;
@@ -210,7 +210,7 @@ impl Ca {
         let Some(id) = id else { return Ok(None) };
         let Some(invite_hash) = find(&invites, &id)? else { return Ok(None) };
 
-        let stored = invites.get(&invite_hash[..])?.ok_or(CaError::damaged("invites"))?;
+        let stored = invites.get(&invite_hash[..])?.ok_or_else(|| CaError::damaged("invites"))?;
         Ok(Some(row(&invite_hash, &InviteRecord::decode(stored.value())?, now)))
     }
 

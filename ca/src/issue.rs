@@ -399,7 +399,7 @@ impl Ca {
 
         self.sign_lists(&self.authority(), write, now)?;
         // Repeating the changes has rewritten the record, so `row` is outdated.
-        Ok(last_issued(write, key)?.ok_or(CaError::damaged("issued"))?)
+        Ok(last_issued(write, key)?.ok_or_else(|| CaError::damaged("issued"))?)
     }
 
     /// Like [`Ca::check_grant`], but reports a name that is in use as a [`Refusal`].

@@ -202,7 +202,7 @@ impl Ca {
 
         // The entry of an earlier revocation may have ended, and be missing from every list.
         let list = set.lists().find(|list| list.contains(id)).or_else(|| set.lists().next());
-        list.cloned().ok_or(CaError::damaged("lists"))
+        list.cloned().ok_or_else(|| CaError::damaged("lists"))
     }
 
     /// Signs the lists again if the clock has been set back since they were signed. Lists that were
@@ -478,7 +478,7 @@ impl Ca {
                 succession: succession.clone(),
             };
             let list = fields.sign(&root.params, &mut authority.key().clone());
-            let list = list.ok_or(CaError::damaged("root"))?;
+            let list = list.ok_or_else(|| CaError::damaged("root"))?;
             set.insert(Arc::new(list), now, skew);
         }
 
@@ -592,7 +592,7 @@ pub(super) fn remove_withdrawn(
         let change = key
             .as_ref()
             .and_then(RoleChange::from_key)
-            .ok_or(CaError::damaged(RevocationRecord::NAME))?;
+            .ok_or_else(|| CaError::damaged(RevocationRecord::NAME))?;
 
         change.apply(grant);
         last_revision = last_revision.max(change.revision);

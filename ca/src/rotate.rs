@@ -207,7 +207,7 @@ impl Ca {
     ) -> Result<Revocations, CaError> {
         write.open_table(META)?.insert("root", &authority.root().bundle()[..])?;
         let list = self.sign_lists(&authority, &write, now)?.lists().next().cloned();
-        let list = list.ok_or(CaError::damaged("lists"))?;
+        let list = list.ok_or_else(|| CaError::damaged("lists"))?;
 
         {
             // Hold the lock across the commit, so that readers never see the old signer afterwards.
