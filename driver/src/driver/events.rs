@@ -356,6 +356,7 @@ impl<T: Publish> Publisher<T> {
     }
 
     /// Subscribes to the subsequent items for the default topic.
+    #[cfg(any(test, feature = "discovery"))]
     pub(crate) fn subscribe(&self) -> Subscription<T> {
         lock(&self.subscribers).add(Topic::default())
     }
