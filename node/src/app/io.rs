@@ -6,7 +6,7 @@ use super::{
     dials::{Dials, LinkUses},
     directory::Directory,
     event::NodeEvent,
-    requests::Dispatcher,
+    permits::Dispatcher,
     stream_type::Header,
 };
 use crate::{

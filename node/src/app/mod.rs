@@ -19,6 +19,8 @@ mod dials;
 mod directory;
 mod event;
 mod io;
+mod permits;
+mod queue;
 mod requests;
 mod sign;
 mod stream_type;
@@ -42,7 +44,8 @@ use self::{
     broadcast::Disseminator,
     dials::{Dials, LinkUses, Waiter},
     io::{Io, Owner, StreamTable},
-    requests::{Dispatcher, Gossip, IncomingRequests, OutgoingRequests},
+    permits::Dispatcher,
+    requests::{Gossip, IncomingRequests, OutgoingRequests},
     stream_type::Header,
     streams::{Framing, LocalStreams, MessageStreams},
 };

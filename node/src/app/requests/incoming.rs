@@ -8,8 +8,6 @@ use super::{
     backlog::Backlog,
     intake::{Intake, Source},
     links::{self, LinkQueues, Route},
-    permits::Call,
-    queue::{Exit, Verdict},
     timeouts::Timeouts,
 };
 use crate::{
@@ -17,6 +15,8 @@ use crate::{
         api::{Failure, RequestToken},
         event::NodeEvent,
         io::{Io, Owner},
+        permits::Call,
+        queue::{Exit, Verdict},
         stream_type::{Header, REPLY_BODY, REPLY_CONTINUE, REPLY_FAILURE, REPLY_TOO_LARGE},
     },
     diagnostics::stats::Queue,

@@ -5,9 +5,11 @@
 //! link, because a body counts in full until its last byte is acknowledged. A link that runs out of
 //! data therefore admits one more.
 
-use super::queue::{Claim, Exit, Queues, Verdict};
 use crate::{
-    app::io::Io,
+    app::{
+        io::Io,
+        queue::{Claim, Exit, Queues, Verdict},
+    },
     limits::BODY_OVERHEAD,
     types::flow::{Flow, Size},
 };

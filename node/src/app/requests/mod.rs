@@ -27,8 +27,8 @@
 //!    driver sends.
 //!
 //! At the responder, the request waits for a permit, and the response for the congestion window.
-//! All waits for a permit or a window follow the rules of [`queue`], and only they can shed a
-//! request.
+//! All waits for a permit or a window follow the rules of [`queue`](super::queue), and only they
+//! can shed a request.
 
 mod backlog;
 mod gossip;
@@ -37,8 +37,6 @@ mod intake;
 mod ledger;
 mod links;
 mod outgoing;
-mod permits;
-mod queue;
 #[cfg(test)]
 mod tests;
 mod timeouts;
@@ -46,9 +44,7 @@ mod timeouts;
 #[cfg(test)]
 pub(super) use self::incoming::encode as encode_response;
 pub use self::outgoing::{Requests, Target};
-pub(super) use self::{
-    gossip::Gossip, incoming::IncomingRequests, outgoing::OutgoingRequests, permits::Dispatcher,
-};
+pub(super) use self::{gossip::Gossip, incoming::IncomingRequests, outgoing::OutgoingRequests};
 
 use super::{io::Io, stream_type};
 use crate::{

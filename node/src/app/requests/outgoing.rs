@@ -5,8 +5,6 @@ use super::{
     incoming::encode,
     ledger::Ledger,
     links::{self, LinkQueues, Route},
-    permits::{Call, Permits},
-    queue::{Exit, Verdict},
     timeouts::Timeouts,
 };
 use crate::{
@@ -16,6 +14,8 @@ use crate::{
         dials::{Class, LinkUse, Waiter},
         event::NodeEvent,
         io::{Io, Owner},
+        permits::{Call, Permits},
+        queue::{Exit, Verdict},
         stream_type::{Header, REPLY_BODY, REPLY_CONTINUE, REPLY_FAILURE, REPLY_TOO_LARGE},
     },
     diagnostics::stats::Queue,

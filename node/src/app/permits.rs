@@ -1,10 +1,11 @@
 //! The concurrency limits that the application has set for some of its topics.
 
-use super::queue::{Claim, Exit, Queues, Verdict};
-use crate::{
-    app::{api::RequestToken, event::NodeEvent},
-    types::topic::Topic,
+use super::{
+    api::RequestToken,
+    event::NodeEvent,
+    queue::{Claim, Exit, Queues, Verdict},
 };
+use crate::types::topic::Topic;
 use bytes::Bytes;
 use ifrit_core::{MemberId, Mono};
 use std::collections::{BTreeMap, VecDeque};
