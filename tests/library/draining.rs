@@ -171,6 +171,18 @@ fn r38_lossy_host_drains_after_its_route_has_become_longer() {
 }
 
 #[test]
+fn r38_lossy_host_drains_behind_a_narrow_uplink() {
+    let (mut net, members) = cluster(1, 12);
+    // A probe takes 9 ms of this uplink, so three in a burst would look like a full queue.
+    net.set_member_bandwidth(3, Some(31_250));
+    net.run_for(SECOND * 20);
+
+    net.set_member_loss(3, 0.6);
+    net.run_for(SECOND * 28);
+    assert_eq!(draining(&members), [3]);
+}
+
+#[test]
 fn r38_link_that_fills_up_gradually_drains_nobody() {
     let (mut net, members) = cluster(1, 8);
     net.set_member_bandwidth(0, Some(100_000));

@@ -18,7 +18,10 @@
 
 use super::statistics::RecentPings;
 use crate::{MemberId, Mono, Rng, limits::TRAIN_ROUNDS, params::Params};
-use alloc::{collections::BTreeMap, vec::Vec};
+use alloc::{
+    collections::{BTreeMap, VecDeque},
+    vec::Vec,
+};
 use core::time::Duration;
 
 /// Number of misses, among the latest pings to all monitored members, that starts a check.
@@ -51,6 +54,8 @@ pub(crate) struct LossDetector {
     state: State,
     /// The members whose probe of the current round is unanswered, and their scores before it.
     probed: BTreeMap<MemberId, Probed>,
+    /// The probes of the current round that have not been sent yet, and when each is due.
+    unsent: VecDeque<(Mono, MemberId)>,
     next_round: Mono,
 }
 
@@ -110,8 +115,12 @@ impl LossDetector {
         matches!(self.state, State::Lossy(_))
     }
 
-    /// Returns the time at which the next round is due.
+    /// Returns the time at which the next probe or round is due.
     pub(crate) fn next(&self) -> Option<Mono> {
+        self.unsent.front().map(|(at, _)| *at).or_else(|| self.next_round())
+    }
+
+    pub(crate) fn next_round(&self) -> Option<Mono> {
         let is_idle = matches!(self.state, State::Healthy) && self.pings.missed() < CHECK_MISSES;
         (!is_idle).then_some(self.next_round)
     }
@@ -126,17 +135,24 @@ impl LossDetector {
         }
     }
 
-    /// Ends a round, and returns the members to probe in the next one.
-    pub(crate) fn poll(
+    /// Returns a member whose probe is due.
+    pub(crate) fn poll_probe(&mut self, now: Mono) -> Option<MemberId> {
+        self.unsent.front().filter(|(at, _)| *at <= now)?;
+        self.unsent.pop_front().map(|(_, id)| id)
+    }
+
+    /// Ends a round, and schedules the probes of the next one.
+    pub(crate) fn end_round(
         &mut self,
         mut monitored: Vec<MemberId>,
         drained: Drained,
         params: &Params,
         rng: &mut Rng,
         now: Mono,
-    ) -> Vec<MemberId> {
+    ) {
         // A round lasts long enough for an answer that has waited in the queues of a full link.
-        self.next_round = now + params.stretch(params.ping_period.max(params.max_round_trip * 2));
+        let round = params.stretch(params.ping_period.max(params.max_round_trip * 2));
+        self.next_round = now + round;
 
         // A slow member cannot tell a lost answer from one that it has not read yet. With a single
         // path, the fault may be at the other end.
@@ -160,7 +176,9 @@ impl LossDetector {
             }
         }
 
-        Vec::from_iter(self.probed.keys().copied())
+        // In a burst, the probes would queue behind each other, and a narrow link would look full.
+        let spacing = round / 2 / self.probed.len().max(1) as u32;
+        self.unsent = (0..).map(|n| now + spacing * n).zip(self.probed.keys().copied()).collect();
     }
 
     fn score_check(&mut self) {
@@ -224,7 +242,8 @@ mod tests {
         for round in 0..100 {
             let Some(now) = detector.next() else { return };
             let monitored = Vec::from_iter((0..11).map(|n| MemberId([n; 32])));
-            for id in detector.poll(monitored, drained, &params, &mut rng, now) {
+            detector.end_round(monitored, drained, &params, &mut rng, now);
+            while let Some(id) = detector.poll_probe(detector.next_round) {
                 if let Some(delay) = answer(id.0[0], round) {
                     detector.on_answer(&id, Duration::from_millis(delay));
                 }

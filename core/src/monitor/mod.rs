@@ -548,16 +548,21 @@ impl Monitor {
         &self.loss
     }
 
-    /// Ends a round of the loss detector, and returns the members to probe in the next one (R38).
-    pub(crate) fn poll_loss(
+    /// Returns a member that the loss detector probes now (R38).
+    pub(crate) fn poll_loss_probe(&mut self, now: Mono) -> Option<MemberId> {
+        self.loss.poll_probe(now)
+    }
+
+    /// Ends a round of the loss detector (R38).
+    pub(crate) fn end_loss_round(
         &mut self,
         drained: Drained,
         params: &Params,
         rng: &mut Rng,
         now: Mono,
-    ) -> Vec<MemberId> {
+    ) {
         let monitored = self.targets.keys().copied().collect();
-        self.loss.poll(monitored, drained, params, rng, now)
+        self.loss.end_round(monitored, drained, params, rng, now);
     }
 
     /// Handles the answer to a probe of the loss detector.

@@ -9,7 +9,7 @@ impl Protocol {
     }
 
     /// Returns the time at which the local host's paths are next probed.
-    pub(super) fn next_loss_round(&self) -> Option<Mono> {
+    pub(super) fn next_loss_probe(&self) -> Option<Mono> {
         let next = self
             .monitor
             .loss()
@@ -19,16 +19,19 @@ impl Protocol {
     }
 
     pub(super) fn poll_loss(&mut self, now: Mono) {
-        if self.next_loss_round().is_none_or(|at| at > now) {
+        if self.next_loss_probe().is_none_or(|at| at > now) {
             return;
         }
 
-        let drained = self.count_drained();
-        for member in self.monitor.poll_loss(drained, self.membership.params(), &mut self.rng, now)
-        {
+        if self.monitor.loss().next_round().is_some_and(|at| at <= now) {
+            let drained = self.count_drained();
+            self.monitor.end_loss_round(drained, self.membership.params(), &mut self.rng, now);
+            self.set_draining(DrainReason::Lossy, self.monitor.loss().is_lossy(), now);
+        }
+
+        while let Some(member) = self.monitor.poll_loss_probe(now) {
             self.with_probes(|probes, _, ctx| probes.samples().send_one(member, ctx));
         }
-        self.set_draining(DrainReason::Lossy, self.monitor.loss().is_lossy(), now);
     }
 
     /// Takes time linear in the number of members, but runs only while many pings are missed.

@@ -188,7 +188,7 @@ impl Protocol {
             Timer::Rebuttal => self.membership.next_timer(),
             Timer::Ping => {
                 let ping = self.monitor.next().filter(|_| self.is_monitoring());
-                ping.into_iter().chain(self.next_loss_round()).min()
+                ping.into_iter().chain(self.next_loss_probe()).min()
             }
             Timer::NeighbourDial => {
                 self.monitor.next_dial(&self.out).filter(|_| self.is_monitoring())
