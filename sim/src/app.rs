@@ -84,7 +84,7 @@ pub use crate::world::{
     client::{Backup, Disk, Virtual, VirtualSocket},
 };
 pub use ifrit_ca;
-pub use ifrit_core::params::Preset;
+pub use ifrit_core::params::{ClusterSpec, Preset};
 
 use crate::{
     adversary,
@@ -178,7 +178,7 @@ impl Simulation {
     ///
     /// ```
     /// # use {ifrit_sim::app::{Simulation, Preset}, std::time::Duration};
-    /// let mut net = Simulation::builder(7).preset(Preset::Wan).build();
+    /// let mut net = Simulation::builder(7).cluster(|spec| spec.preset = Preset::Wan).build();
     ///
     /// // Member 2 is far away, behind a narrow and lossy link.
     /// net.set_member_delay(2, Duration::from_millis(80));
@@ -593,18 +593,14 @@ pub struct SimulationBuilder {
 }
 
 impl SimulationBuilder {
-    /// Sets the timing preset, as `ifrit ca init --preset` does. The default is [`Preset::Lan`].
-    /// This does not change the [latency](Simulation::set_delay) of the simulated network.
-    pub fn preset(mut self, preset: Preset) -> Self {
-        self.setup.spec.preset = preset;
-        self
-    }
-
-    /// Sets the lease, as `ifrit ca init --lease` does. A certificate's
-    /// [lifetime](CaSetup::lifetime) must be at least a quarter of the lease, or 40 minutes if that
-    /// is less.
-    pub fn lease(mut self, lease: Duration) -> Self {
-        self.setup.spec.lease = Some(lease);
+    /// Changes the cluster's parameters, as the options of `ifrit ca init` do. They have the same
+    /// defaults, except that the cluster is sized for 16 members and an accepted risk of 0.001.
+    ///
+    /// The preset does not change the [latency](Simulation::set_delay) of the simulated network. A
+    /// certificate's [lifetime](CaSetup::lifetime) must be at least a quarter of the lease, or 40
+    /// minutes if that is less.
+    pub fn cluster(mut self, change: impl FnOnce(&mut ClusterSpec)) -> Self {
+        change(&mut self.setup.spec);
         self
     }
 
@@ -617,7 +613,7 @@ impl SimulationBuilder {
     /// Creates the simulation, which has no members yet.
     ///
     /// # Panics
-    /// Panics if the lease is shorter than 16 s, or if the CA rejects the lifetime or a role.
+    /// Panics if the cluster's parameters are invalid, or if the CA rejects the lifetime or a role.
     pub fn build(self) -> Simulation {
         let Self { setup } = self;
         let seed = setup.seed;

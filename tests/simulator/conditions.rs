@@ -75,7 +75,7 @@ fn jitter_lowers_the_throughput_only_with_reordering() {
 #[test]
 fn preset_sets_the_time_to_detect_a_crash() {
     let peers = [Preset::Lan, Preset::Wan].map(|preset| {
-        let mut net = Simulation::builder(1).preset(preset).build();
+        let mut net = Simulation::builder(1).cluster(|spec| spec.preset = preset).build();
         let members = start(&mut net);
         net.crash(2);
         net.run_for(Duration::from_secs(5));

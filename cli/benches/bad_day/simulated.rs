@@ -31,7 +31,8 @@ pub(crate) struct Simulated {
 impl Simulated {
     pub(crate) fn new(seed: u64) -> Self {
         let ca = CaSetup { lifetime: Some(CERTIFICATE_LIFETIME), ..CaSetup::default() };
-        let mut net = Simulation::builder(seed).lease(LEASE).ca(ca).build();
+        let mut net =
+            Simulation::builder(seed).cluster(|spec| spec.lease = Some(LEASE)).ca(ca).build();
 
         net.set_delay(ROUND_TRIP / 2, ROUND_TRIP / 2);
         for member in 0..MEMBERS {
