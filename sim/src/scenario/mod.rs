@@ -201,6 +201,8 @@ pub struct ParamsTable {
     /// Validity period of a note.
     #[serde(with = "value::duration")]
     pub lease: Option<Duration>,
+    /// The value rate, in bytes per second.
+    pub values_rate: Option<u32>,
     /// Whether members audit each other and raise alarms. `false` tests the rings alone.
     pub audits: Option<bool>,
 }
@@ -441,6 +443,7 @@ impl Scenario {
         spec.preset = self.preset;
         spec.patience = params.patience;
         spec.lease = params.lease;
+        spec.values_rate = params.values_rate.unwrap_or(spec.values_rate);
         spec
     }
 

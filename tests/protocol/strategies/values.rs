@@ -18,6 +18,13 @@ fn assert_values_spread(name: &str) -> World {
 }
 
 #[test]
+fn value_flooder() {
+    let world = assert_values_spread("value-flooder");
+    let attacker = world.id(ATTACKERS[0]);
+    assert!(world.member(0).view().values_number(&attacker) > 0, "the sets should be accepted");
+}
+
+#[test]
 fn value_fuzzer() {
     assert!(stats(&assert_values_spread("value-fuzzer")).sent > 1000);
 }

@@ -55,6 +55,7 @@ pub const SENDING_STRATEGIES: &[&str] = &[
     "flooder",
     "heal-drainer",
     "relay-flooder",
+    "value-flooder",
 ];
 
 /// A real node running in the simulation.
