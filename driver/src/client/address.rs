@@ -108,7 +108,6 @@ impl AutoAddress {
             }
         }
         targets.in_use = known.in_use.clone();
-        targets.choice.resume(known.in_use.clone());
         targets.saved = Some(Saved { dir, known });
     }
 
@@ -267,7 +266,7 @@ impl Targets {
         }
         in_use.retain(|ip| self.host_has(*ip) && (ip.is_ipv4() || self.is_ipv6));
 
-        let ips = self.choice.extend(chosen, &in_use);
+        let ips = choice::advertised(chosen, &in_use);
         self.in_use = ips.iter().copied().filter(|ip| in_use.contains(ip)).collect();
         ips.into_iter().map(|ip| SocketAddr::new(ip, 0)).collect()
     }

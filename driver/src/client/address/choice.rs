@@ -11,8 +11,8 @@
 //! | otherwise | the guess |
 //!
 //! Peers may be on another interface than the guess, so the addresses that they use are advertised
-//! too. Service lookups return the first address, so they keep the order in which they were first
-//! used. A new address thus never displaces an earlier one that is still in use.
+//! too. Service lookups return the first address. That is the chosen address if any peer uses it,
+//! so the order does not depend on which peer came first.
 
 use ifrit_core::ADDRS_MAX;
 use std::net::IpAddr;
@@ -26,8 +26,6 @@ pub(super) struct Choice {
     proven: Vec<IpAddr>,
     /// The last proven address, unless it has been refuted.
     working: Option<IpAddr>,
-    /// The addresses that peers on other hosts have used, earliest first.
-    used: Vec<IpAddr>,
 }
 
 impl Choice {
@@ -42,30 +40,6 @@ impl Choice {
         self.proven.retain(|proven| *proven != ip);
         self.proven.push(ip);
         self.proven.drain(..self.proven.len().saturating_sub(PROVEN_MAX));
-    }
-
-    /// Restores the order in which peers used the addresses before a restart.
-    pub(super) fn resume(&mut self, used: Vec<IpAddr>) {
-        self.used = used;
-    }
-
-    /// Returns all addresses to advertise, given those that peers use.
-    pub(super) fn extend(&mut self, chosen: IpAddr, in_use: &[IpAddr]) -> Vec<IpAddr> {
-        for ip in [chosen].iter().chain(in_use).filter(|ip| in_use.contains(ip)) {
-            if !self.used.contains(ip) {
-                self.used.push(*ip);
-            }
-        }
-        if self.used.len() > PROVEN_MAX {
-            self.used.retain(|ip| in_use.contains(ip));
-        }
-
-        let used = self.used.iter().copied().filter(|ip| in_use.contains(ip));
-        let mut ips = Vec::from_iter(used.take(ADDRS_MAX - 1));
-        if !ips.contains(&chosen) && !chosen.is_loopback() {
-            ips.push(chosen);
-        }
-        ips
     }
 
     pub(super) fn proven(&self) -> &[IpAddr] {
@@ -83,6 +57,20 @@ impl Choice {
         }
         self.working.filter(|working| host_has(*working)).or(guess)
     }
+}
+
+/// Returns all addresses to advertise: those that peers use, and the `chosen` one.
+pub(super) fn advertised(chosen: IpAddr, in_use: &[IpAddr]) -> Vec<IpAddr> {
+    let mut ips = Vec::from_iter(in_use.iter().copied().filter(|ip| *ip != chosen));
+    ips.sort_unstable();
+    ips.truncate(ADDRS_MAX - 1);
+
+    if in_use.contains(&chosen) {
+        ips.insert(0, chosen);
+    } else if !chosen.is_loopback() {
+        ips.push(chosen);
+    }
+    ips
 }
 
 #[cfg(test)]
@@ -113,17 +101,13 @@ mod tests {
     }
 
     #[test]
-    fn peer_on_a_second_interface_adds_an_address_but_displaces_none() {
-        let [guess, other] = [1, 2].map(|n| IpAddr::from([192, 0, 2, n]));
-        let mut choice = Choice::default();
+    fn order_of_addresses_depends_only_on_which_are_in_use() {
+        let [a, b, guess] = [1, 2, 3].map(|n| IpAddr::from([192, 0, 2, n]));
 
-        assert_eq!(choice.extend(guess, &[other, guess]), [guess, other]);
-        assert_eq!(choice.extend(guess, &[other]), [other, guess], "the first path has died");
-        assert_eq!(choice.extend(guess, &[other, guess]), [guess, other], "it is back");
-
-        let mut choice = Choice::default();
-        assert_eq!(choice.extend(guess, &[other]), [other, guess], "the guess is wrong");
-        assert_eq!(choice.extend(guess, &[guess, other]), [other, guess]);
-        assert_eq!(choice.extend([127, 0, 0, 1].into(), &[other]), [other]);
+        assert_eq!(advertised(guess, &[]), [guess]);
+        assert_eq!(advertised(guess, &[a]), [a, guess], "the guess may be wrong");
+        assert_eq!(advertised(guess, &[a, guess]), [guess, a]);
+        assert_eq!(advertised(guess, &[b, a]), [a, b, guess]);
+        assert_eq!(advertised([127, 0, 0, 1].into(), &[a]), [a]);
     }
 }
