@@ -7,206 +7,372 @@
 //! On the first start, set `IFRIT_JOIN` to an invite from `ifrit ca invite`. After that, the
 //! member's identity is in DIR.
 //!
-//! Writes are broadcast as lines of the form `TIME AUTHOR KEY=VALUE`, and the last write wins
-//! regardless of arrival order. A member that has missed writes fetches the full state from a peer.
+//! Writes are broadcast, and the latest write to a key wins. Broadcasts are fast, but a member that
+//! is away for long misses some. Members therefore also exchange their whole state with one peer
+//! every minute, as in memberlist's push/pull.
+//!
+//! The register holds up to 10,000 writes of 512 bytes, in memory, so a write lasts as long as any
+//! member that has it keeps running. A full register needs links of 40 kB/s.
+//!
+//! Every member may write every key, and an exchange trusts the peer's word about the authors. To
+//! do without that trust, store each write with a signature from [`Client::sign`].
 
-use ifrit::{Broadcast, Client, Handlers, MemberId, builder};
+use ifrit::{
+    Broadcast, Builder, Bytes, Client, Code, Failure, Handlers, MemberId, MessageStream, Runtime,
+    error::{ShutdownError, StreamError},
+};
+use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
-    future,
+    future::ready,
+    io,
     pin::pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
 };
 use tokio::{
-    io::{AsyncBufReadExt, BufReader, stdin},
-    signal::unix::{SignalKind, signal},
+    signal::{
+        ctrl_c,
+        unix::{SignalKind, signal},
+    },
+    sync::mpsc,
+    time::{sleep, timeout},
 };
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// Maximum number of keys. A limit is needed because the data comes from untrusted peers.
+// Peers are untrusted, so the register's memory needs limits.
 const KEYS_MAX: usize = 10_000;
+/// Maximum size of a key and its value together.
+const WRITE_MAX: usize = 512;
+
+const EXCHANGE_INTERVAL: Duration = Duration::from_secs(60);
+const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(300);
+/// The code with which a member refuses an exchange, because it lacks the state itself.
+const NOT_READY: u32 = 503;
 
 #[tokio::main]
 async fn main() -> Result<(), Error> {
-    let args: Vec<String> = std::env::args().skip(1).collect();
-    let [dir] = &args[..] else { return Err("usage: replicated_register DIR".into()) };
+    let dir = std::env::args().nth(1).ok_or("usage: replicated_register DIR")?;
     let invite = std::env::var("IFRIT_JOIN").unwrap_or_default();
-
-    let register = Register::default();
-    let me = builder()
-        .data_dir(dir)
-        .invite(invite)
-        // A snapshot may lack the latest writes, and applying a write twice is harmless.
-        .broadcast_history(true)
-        .handlers(register.handlers())
-        .start()
-        .await?;
-
-    // Subscribe before catching up, so that no write is missed.
-    let mut broadcasts = me.broadcasts();
-    me.joined().await?;
-    catch_up(&me, &register).await?;
-
-    let mut shutdown = pin!(shutdown_signal()?);
-    println!("{} is ready", me.id());
-
-    let mut lines = BufReader::new(stdin()).lines();
-    loop {
-        tokio::select! {
-            biased; // a random order would make simulated runs irreproducible
-            broadcast = broadcasts.next() => match broadcast {
-                Some(broadcast) => on_broadcast(&me, &register, broadcast).await?,
-                None => return Err("the member has stopped".into()),
-            },
-            line = lines.next_line() => match line? {
-                Some(line) => on_input(&me, &register, &line).await?,
-                None => break,
-            },
-            () = &mut shutdown => break,
-        }
-    }
-    me.leave().await?;
-
-    // Returning would wait until tokio's `stdin` has read another line.
-    std::process::exit(0)
-}
-
-/// Returns a future that completes on `SIGTERM` or Ctrl-C. Neither ends the process after this
-/// call.
-fn shutdown_signal() -> std::io::Result<impl Future<Output = ()>> {
     let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
-
-    Ok(async move {
+    let mut shutdown = pin!(async {
         tokio::select! {
             _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
+            _ = ctrl_c() => {}
         }
-    })
+    });
+
+    let (me, register) = tokio::select! {
+        started = start(ifrit::builder().data_dir(dir).invite(invite)) => started?,
+        () = &mut shutdown => return Ok(()),
+    };
+    println!("{} is ready", me.id());
+
+    tokio::select! {
+        result = serve_input(&me, &register) => result?,
+        () = shutdown => {}
+    }
+    leave(&me, &register).await
 }
 
-/// Applies a broadcast write, or catches up if some were lost.
-async fn on_broadcast(me: &Client, register: &Register, broadcast: Broadcast) -> Result<(), Error> {
-    match broadcast {
-        Broadcast::Message { author, body, .. } => {
-            // The signature authenticates `author`, so the line must not name anybody else.
-            let line = String::from_utf8_lossy(&body);
-            let named_author = line.split(' ').nth(1);
-            if named_author == Some(author.to_string().as_str()) {
-                register.apply(&line);
+/// Starts a member, and returns once it has the register's state.
+async fn start<R: Runtime>(builder: Builder<R>) -> Result<(Client, Register), Error> {
+    let register = Register::default();
+    // The first exchange may lack the latest writes, and applying a write twice is harmless.
+    let me = builder.broadcast_history(true).handlers(register.handlers()).start().await?;
+    me.joined().await?;
+
+    while !exchange_with_any(&me, &register, 0).await {
+        sleep(Duration::from_secs(1)).await;
+    }
+    register.state().is_ready = true;
+
+    tokio::spawn(keep_exchanging(me.clone(), register.clone()));
+    Ok((me, register))
+}
+
+/// Leaves the cluster, after handing over any writes that only this member has.
+async fn leave(me: &Client, register: &Register) -> Result<(), Error> {
+    let exchange = timeout(Duration::from_secs(20), exchange_with_any(me, register, 0));
+    let has_handed_over = exchange.await == Ok(true);
+    if !has_handed_over {
+        eprintln!("no peer has confirmed that it has all of this member's writes");
+    }
+
+    match me.leave().await {
+        // The exchange has also delivered the writes whose broadcasts are unconfirmed.
+        Err(ShutdownError::Unfinished(_)) if has_handed_over => Ok(()),
+        result => Ok(result?),
+    }
+}
+
+/// Performs the writes (`KEY=VALUE`) and reads (`KEY`) on the standard input.
+async fn serve_input(me: &Client, register: &Register) -> Result<(), Error> {
+    // Unlike tokio's `stdin`, a thread does not delay the exit until the next line.
+    let (sender, mut lines) = mpsc::channel(1);
+    std::thread::spawn(move || io::stdin().lines().try_for_each(|line| sender.blocking_send(line)));
+
+    while let Some(line) = lines.recv().await {
+        let line = line?;
+        if let Some((key, value)) = line.split_once('=') {
+            if let Err(error) = write(me, register, key, value).await {
+                println!("{key}: {error}");
             }
+        } else if let Some(Write { value, author, .. }) = register.get(&line).as_deref() {
+            println!("{line}={}, written by {author}", value.escape_debug());
+        } else {
+            println!("{line} was never written");
         }
-        Broadcast::Missed { .. } | Broadcast::Lagged { .. } => catch_up(me, register).await?,
-        other => println!("{other:?}"),
     }
     Ok(())
 }
 
-/// Performs the write (`KEY=VALUE`) or the read (`KEY`) that the user has entered.
-async fn on_input(me: &Client, register: &Register, input: &str) -> Result<(), Error> {
-    if input.contains('=') {
-        let line = register.write(me.id(), input);
-        me.broadcast(line).await?;
-        return Ok(());
-    }
+/// Applies a write locally, and broadcasts it.
+async fn write(me: &Client, register: &Register, key: &str, value: &str) -> Result<(), Error> {
+    // A write must win over the one that it replaces, even if this member's clock is behind.
+    let earliest = register.get(key).map_or(0, |stored| stored.time.saturating_add(1));
+    let time = me.diagnostics().now().wall.as_unix_millis().max(earliest);
 
-    match register.entries().get(input) {
-        Some(Entry { stamp, value }) => println!("{input}={value}, written by {}", stamp.author),
-        None => println!("{input} was never written"),
-    }
+    let write = Write { time, author: me.id(), key: key.into(), value: value.into() };
+    let body = postcard::to_allocvec(&write)?;
+    register.apply(write)?;
+    me.broadcast(body).await?;
     Ok(())
 }
 
-/// Requests the full state from each peer in turn until one replies.
-///
-/// This trusts that peer. To do without, store each write with a signature from [`Client::sign`].
-async fn catch_up(me: &Client, register: &Register) -> Result<(), Error> {
-    for peer in me.snapshot().peers() {
-        let Ok(snapshot) = me.request(peer.id, "all").await else { continue };
-
-        for line in String::from_utf8_lossy(&snapshot).lines() {
-            register.apply(line);
+/// Exchanges the state with each peer in turn, until the member stops.
+async fn keep_exchanging(me: Client, register: Register) {
+    let exchange_forever = async {
+        for turn in 1.. {
+            sleep(EXCHANGE_INTERVAL).await;
+            exchange_with_any(&me, &register, turn).await;
         }
-        return Ok(());
+    };
+    tokio::select! {
+        biased; // a random order would make simulated runs irreproducible
+        () = me.closed() => {}
+        () = exchange_forever => {}
     }
-    Ok(())
+}
+
+/// Tries the peers until one exchange succeeds, beginning with a different peer in each `turn`.
+/// Returns `false` if none has succeeded, although some peer may have the state.
+async fn exchange_with_any(me: &Client, register: &Register, turn: usize) -> bool {
+    // Each member has its own order of peers, which spreads the load.
+    let mut peers = Vec::from_iter(me.snapshot().peers().map(|peer| peer.id));
+    let first = (peers.partition_point(|peer| *peer < me.id()) + turn) % peers.len().max(1);
+    peers.rotate_left(first);
+
+    let mut has_failed = false;
+    for peer in peers {
+        let error = match timeout(EXCHANGE_TIMEOUT, exchange(me, register, peer)).await {
+            Ok(Ok(())) => return true,
+            Ok(Err(error)) => error,
+            Err(elapsed) => elapsed.into(),
+        };
+
+        // A peer that is still starting, or that runs another program, has no state to offer.
+        let lacks_state = matches!(
+            error.downcast_ref(),
+            Some(StreamError::Reset { code: Code::Application(NOT_READY) | Code::NoHandler })
+        );
+        if !lacks_state {
+            eprintln!("failed to exchange the state with {peer}: {error}");
+            has_failed = true;
+        }
+    }
+    !has_failed
+}
+
+/// Receives a peer's state, and sends this member's.
+async fn exchange(me: &Client, register: &Register, peer: MemberId) -> Result<(), Error> {
+    let mut stream = me.open_stream(peer).await?;
+    register.receive(&mut stream).await?;
+    register.send(&mut stream).await
+}
+
+/// One write to a key. Of two writes, the greater wins.
+#[derive(PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct Write {
+    /// Milliseconds since the Unix epoch.
+    time: u64,
+    author: MemberId,
+    key: String,
+    value: String,
 }
 
 /// This member's replica. Clones share it.
 #[derive(Clone, Default)]
-struct Register(Arc<Mutex<BTreeMap<String, Entry>>>);
+struct Register(Arc<Mutex<State>>);
 
-/// The latest write to a key.
-struct Entry {
-    stamp: Stamp,
-    value: String,
-}
-
-/// Defines a total order on writes: by time, and then by author.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Stamp {
-    /// A Lamport timestamp.
-    time: u64,
-    author: MemberId,
+#[derive(Default)]
+struct State {
+    /// The latest write to each key.
+    writes: BTreeMap<String, Arc<Write>>,
+    /// Whether this member has received the state, or has found that no peer has any.
+    is_ready: bool,
 }
 
 impl Register {
-    /// Returns handlers that reply to any request with a snapshot.
     fn handlers(&self) -> Handlers {
-        let register = self.clone();
+        let (receiver, server) = (self.clone(), self.clone());
         Handlers::new()
-            .on_request(move |_context, _body| future::ready(Ok(register.snapshot())))
-            .concurrency(4)
+            .on_broadcast(move |_, broadcast| {
+                // The next exchanges repair `Missed` and `Lagged`, like any other gap.
+                if let Broadcast::Message { author, body, .. } = broadcast
+                    && let Err(error) = receiver.on_broadcast(author, &body)
+                {
+                    eprintln!("ignoring a write by {author}: {error}");
+                }
+                ready(())
+            })
+            .on_stream(move |_, stream| server.clone().serve_exchange(stream))
     }
 
-    /// Applies a line if it is well formed and newer than the stored value. Idempotent.
-    fn apply(&self, line: &str) {
-        let Some((key, entry)) = parse_line(line) else { return };
-
-        let mut entries = self.entries();
-        let is_accepted = match entries.get(key) {
-            Some(stored) => stored.stamp < entry.stamp,
-            None => entries.len() < KEYS_MAX,
-        };
-        if is_accepted {
-            entries.insert(key.to_owned(), entry);
+    fn on_broadcast(&self, author: MemberId, body: &Bytes) -> Result<(), Error> {
+        let write: Write = postcard::from_bytes(body)?;
+        if write.author != author {
+            return Err("it names another author".into());
         }
+        self.apply(write)
     }
 
-    /// Applies a local write and returns the line to broadcast.
-    fn write(&self, me: MemberId, assignment: &str) -> String {
-        let latest = self.entries().values().map(|entry| entry.stamp.time).max();
-        let time = latest.unwrap_or(0).saturating_add(1); // peers can send any time
+    /// Performs the peer's side of [`exchange`].
+    async fn serve_exchange(self, mut stream: MessageStream) -> Result<(), Failure> {
+        if !self.state().is_ready {
+            return Err(Failure::new(NOT_READY, "this member is still starting"));
+        }
 
-        let line = format!("{time} {me} {assignment}");
-        self.apply(&line);
-        line
+        let exchange = async {
+            self.send(&mut stream).await?;
+            self.receive(&mut stream).await
+        };
+        timeout(EXCHANGE_TIMEOUT, exchange)
+            .await?
+            .map_err(|error| Failure::new(500, error.to_string()))
     }
 
-    /// Returns all entries, one per line.
-    fn snapshot(&self) -> String {
-        self.entries().iter().map(|(key, entry)| format_line(key, entry)).collect()
+    /// Sends one message per write, because the state does not fit into a single message.
+    async fn send(&self, stream: &mut MessageStream) -> Result<(), Error> {
+        let writes = Vec::from_iter(self.state().writes.values().cloned());
+        for write in writes {
+            stream.send(postcard::to_allocvec(&*write)?).await?;
+        }
+        Ok(stream.finish().await?)
     }
 
-    fn entries(&self) -> MutexGuard<'_, BTreeMap<String, Entry>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    async fn receive(&self, stream: &mut MessageStream) -> Result<(), Error> {
+        // A write that does not fit must not keep the others from being applied.
+        let mut result = Ok(());
+        while let Some(message) = stream.recv().await? {
+            result = result.and(self.apply(postcard::from_bytes(&message)?));
+        }
+
+        if let Err(error) = result {
+            eprintln!("ignoring writes from {}: {error}", stream.peer());
+        }
+        Ok(())
+    }
+
+    /// Stores a write, unless the key has a later one. Idempotent.
+    fn apply(&self, write: Write) -> Result<(), Error> {
+        if write.key.len() + write.value.len() > WRITE_MAX {
+            return Err(format!("a key and its value may have {WRITE_MAX} bytes together").into());
+        }
+
+        let writes = &mut self.state().writes;
+        match writes.get(&write.key) {
+            Some(stored) if **stored >= write => {}
+            None if writes.len() >= KEYS_MAX => return Err("the register is full".into()),
+            _ => drop(writes.insert(write.key.clone(), Arc::new(write))),
+        }
+        Ok(())
+    }
+
+    fn get(&self, key: &str) -> Option<Arc<Write>> {
+        self.state().writes.get(key).cloned()
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().expect("no task panics with the lock")
     }
 }
 
-/// Parses `TIME AUTHOR KEY=VALUE` into the key and its entry.
-fn parse_line(line: &str) -> Option<(&str, Entry)> {
-    let (time, rest) = line.split_once(' ')?;
-    let (author, rest) = rest.split_once(' ')?;
-    let (key, value) = rest.split_once('=')?;
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ifrit_sim::app::Simulation;
 
-    let stamp = Stamp { time: time.parse().ok()?, author: author.parse().ok()? };
-    // Replace control characters, so that peers cannot inject escape sequences.
-    let value = value.replace(char::is_control, "?");
-    Some((key, Entry { stamp, value }))
-}
+    type Members = Vec<(Client, Register)>;
 
-fn format_line(key: &str, entry: &Entry) -> String {
-    let Entry { stamp, value } = entry;
-    format!("{} {} {key}={value}\n", stamp.time, stamp.author)
+    fn start_members(net: &mut Simulation, count: usize) -> Members {
+        net.start_with(count, &Default::default(), start)
+    }
+
+    fn values(members: &[(Client, Register)], key: &str) -> Vec<String> {
+        let read = |register: &Register| register.get(key).map(|write| write.value.clone());
+        members.iter().map(|(_, register)| read(register).unwrap_or_default()).collect()
+    }
+
+    #[test]
+    fn writes_on_both_sides_survive_a_long_partition() -> Result<(), Error> {
+        let mut net = Simulation::new(1);
+        let members = start_members(&mut net, 4);
+        let [(first, here), .., (last, away)] = &members[..] else { unreachable!() };
+
+        net.cut(&[3]);
+        for value in ["one", "two", "three"] {
+            net.run(write(first, here, "shared", value))?;
+        }
+        net.run(write(first, here, "here", "x"))?;
+        net.run_for(Duration::from_secs(1));
+        net.run(write(last, away, "shared", "latest"))?;
+        net.run(write(last, away, "away", "y"))?;
+
+        // No member stores the broadcasts for this long.
+        net.run_for(Duration::from_secs(11 * 60));
+        net.heal();
+        net.run_for(EXCHANGE_INTERVAL * 4);
+
+        assert_eq!(values(&members, "here"), ["x"; 4]);
+        assert_eq!(values(&members, "away"), ["y"; 4]);
+        assert_eq!(values(&members, "shared"), ["latest"; 4]);
+        Ok(())
+    }
+
+    #[test]
+    fn member_that_leaves_after_a_long_partition_hands_over_its_writes() -> Result<(), Error> {
+        let mut net = Simulation::new(1);
+        let members = start_members(&mut net, 2);
+        let (last, away) = &members[1];
+
+        net.cut(&[1]);
+        net.run(write(last, away, "away", "y"))?;
+        net.run_for(Duration::from_secs(11 * 60 + 5));
+        net.heal();
+        net.run_for(Duration::from_secs(10));
+        net.run(leave(last, away))?;
+
+        assert_eq!(values(&members[..1], "away"), ["y"]);
+        Ok(())
+    }
+
+    #[test]
+    fn newcomers_are_ready_only_with_a_full_register() -> Result<(), Error> {
+        let mut net = Simulation::new(1);
+        let (founder, full) = start_members(&mut net, 1).remove(0);
+        for number in 0..KEYS_MAX {
+            let (key, value) = (format!("{number:12}"), "v".repeat(WRITE_MAX - 12));
+            full.apply(Write { time: 1, author: founder.id(), key, value })?;
+        }
+        assert!(net.run(write(&founder, &full, "one more", "")).is_err());
+
+        // The newcomers also see each other, but must not take an empty register for the state.
+        net.set_member_bandwidth(0, Some(1_000_000));
+        for (_, register) in start_members(&mut net, 3) {
+            assert_eq!(register.state().writes.len(), KEYS_MAX);
+        }
+        Ok(())
+    }
 }
