@@ -132,14 +132,14 @@ impl Ca {
         Ok(Rotated { root, until, list })
     }
 
-    /// Changes the cluster's preset or patience, and returns the revocation list that announces
-    /// the change.
+    /// Changes the cluster's preset, patience or value rate, and returns the revocation list that
+    /// announces the change.
     ///
     /// The root is reissued with the same key, so certificates and invites stay valid, and this is
     /// possible at any time. Members apply the change as soon as they receive the list.
     ///
     /// # Errors
-    /// Returns [`Invalid`](crate::CaErrorKind::Invalid) if the patience is invalid, or a database
+    /// Returns [`Invalid`](crate::CaErrorKind::Invalid) if a parameter is invalid, or a database
     /// error.
     pub fn change_params(&self, change: ParamsChange, now: Wall) -> Result<Revocations, CaError> {
         let write = self.begin()?;
@@ -223,6 +223,9 @@ impl Ca {
 
 /// Describes the parameters that can change, for the audit log.
 fn describe(params: &ClusterParams) -> String {
-    let ClusterParams { patience_ms, preset, .. } = params;
-    format!("the patience is {patience_ms} ms, and the preset is {preset:?}").to_lowercase()
+    let ClusterParams { patience_ms, preset, values_rate, .. } = params;
+    let preset = format!("{preset:?}").to_lowercase();
+    format!(
+        "the patience is {patience_ms} ms, the preset is {preset}, and the value rate is {values_rate} B/s"
+    )
 }

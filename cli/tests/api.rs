@@ -67,7 +67,7 @@ fn bad_input_gets_a_json_error_and_changes_nothing() {
         ("PUT agent/services/db/maintenance", r#"{"enabled":true}"#, 404, "no service"),
         ("DELETE agent/services/db", "", 404, "no service"),
         ("PUT agent/values/ifrit/service/web", "{}", 400, "reserved"),
-        ("PUT agent/values/a", &large[..20_000], 413, "at most"),
+        ("PUT agent/values/a", &large[..20_000], 413, "keys and values would exceed"),
         ("PUT agent/tags/bad!", "x", 400, "bad!"),
         ("POST broadcast", &large[..70_000], 413, "exceeds"),
         ("POST sign", &large, 413, "too long"),

@@ -2,6 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::common::{Agent, World};
+use std::{fs, os::unix::fs::PermissionsExt};
 
 /// Creates an open cluster and returns the path of its root file.
 fn cluster(world: &World) -> String {
@@ -42,6 +43,18 @@ fn open_cluster_forms_from_root_file_and_seeds() {
     assert_eq!(restarted.id, last.id);
     for agent in &agents {
         agent.wait_for_live(&world, 3);
+    }
+}
+
+#[test]
+fn only_the_owner_can_read_the_secret_or_a_members_copy() {
+    let world = World::new();
+    let root = cluster(&world);
+    let agent = join(&world, "node", &root, &[]);
+
+    for file in [root.into(), agent.dir.join("root.pem"), agent.dir.join("cert.pem")] {
+        let mode = fs::metadata(&file).unwrap().permissions().mode();
+        assert_eq!(mode & 0o777, 0o600, "{}", file.display());
     }
 }
 

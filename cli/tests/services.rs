@@ -147,6 +147,12 @@ fn roles_change_on_a_running_agent() {
     fs::write(agent.dir.join("ifrit.toml"), "service = [{ name = 'web', port = 80 }]").unwrap();
     agent.process.signal("-HUP");
     agent.wait_for_log("ifrit ca roles MEMBER --add web");
+    let lacks_role = || {
+        let output = site.world.run(&["services", "--dir", agent.dir()]);
+        output.stderr.contains("lacks the role web")
+    };
+    assert!(lacks_role());
+
     let list = site.world.path("list.pem").to_str().unwrap().to_owned();
     for (flag, ports) in [("--add", &[80][..]), ("--remove", &[]), ("--add", &[80])] {
         site.world.ok(&["ca", "roles", "--dir", &site.ca.dir, "node", flag, "web"]);
@@ -156,6 +162,7 @@ fn roles_change_on_a_running_agent() {
 
         let change = if ports.is_empty() { "withdrawn" } else { "granted" };
         agent.wait_for_log(&format!("the CA has {change} the role web"));
+        assert_eq!(lacks_role(), ports.is_empty());
     }
     assert_eq!(site.front.query(&site.world, "members", &[]).len(), 2);
 }

@@ -354,18 +354,24 @@ pub(crate) const SEED_DIALERS: usize = 8;
 /// Maximum total size in bytes of one member's values, including keys (R26). Every member stores
 /// all values. For larger data, publish only a version number, and serve the data through requests.
 pub const VALUES_MAX: usize = 16 * 1024;
-/// Maximum size of a value's key in bytes: enough for a path with several components.
-pub const VALUE_KEY_MAX: usize = 128;
+/// Maximum size of a value's key in bytes. Its length is one byte on the wire.
+pub const VALUE_KEY_MAX: usize = 255;
 /// Maximum total size in bytes of the removed keys that a set retains (R28). Above this limit, they
 /// are dropped and the next change is sent as a full set.
 pub(crate) const VALUES_REMOVED_MAX: usize = 1024;
-/// Default for the traffic in bytes per second that all Byzantine members combined can impose on a
-/// member by changing their values (R29). Each member has an equal share but uses only half of it,
-/// because views of different sizes yield different shares.
-pub const VALUES_RATE: u32 = 2_000;
-/// Maximum value budget of a cluster, in bytes per second (R29). Verifying that many small changes
+/// Minimum value rate of a cluster, in bytes per second (R29). Among 1,000 members, it allows each
+/// member one small change every 90 s.
+pub(crate) const VALUES_RATE_MIN: u32 = 2_000;
+/// Maximum value rate of a cluster, in bytes per second (R29). Verifying that many small changes
 /// takes a tenth of a core, which leaves room within the budget for all work (R23).
 pub(crate) const VALUES_RATE_MAX: u32 = 1_000_000;
+/// Minimum number of shares into which the value rate is divided (R29). A small cluster expects a
+/// single attacker, and may have narrow links, which one owner with the whole rate would fill.
+pub(crate) const VALUES_SHARES_MIN: u64 = 5;
+/// Longest wait of a local change for the budget that is not reported as a problem (R29).
+pub(crate) const VALUES_DELAY_TOLERATED: Duration = Duration::from_secs(1);
+/// Time for which a longer wait remains a problem, so that periodic changes do not make it flap.
+pub(crate) const VALUES_DELAY_REPORTED: Duration = Duration::from_secs(20);
 /// Maximum size in bytes of a burst of value changes from one member (R29): two full sets, so that
 /// the first set after a restart is not delayed.
 pub const VALUES_BURST: u64 = 32 * 1024;

@@ -11,7 +11,7 @@ use crate::{
     limits::{
         ALARM_AUDITS_PER_PERIOD, AUDIT_DIAL_FACTOR, AUDIT_PING_PERIODS, CHECKS_PER_SECOND,
         CONGESTION_SLOWDOWN, DETECTION_SLOWDOWN_MAX, INDIRECT_AUDITS_MAX, NOTE_BUCKET,
-        TRAIN_ROUNDS, VALUES_RATE, VALUES_RATE_MAX,
+        TRAIN_ROUNDS, VALUES_RATE_MAX, VALUES_RATE_MIN, VALUES_SHARES_MIN,
     },
     util::rate_limit::RateLimit,
 };
@@ -67,11 +67,13 @@ pub struct ClusterParams {
 /// A change to the parameters of a running cluster (R18). `None` keeps the current value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ParamsChange {
-    /// The new preset. If it differs from the current preset and no patience is given, the patience
-    /// changes to the new preset's default.
+    /// The new preset. If it differs from the current preset, the patience and the value rate
+    /// change to its defaults, unless they are given too.
     pub preset: Option<Preset>,
     /// The new patience.
     pub patience: Option<Duration>,
+    /// The new [value rate](ClusterParams::values_rate), in bytes per second.
+    pub values_rate: Option<u32>,
 }
 
 /// Error returned for invalid cluster parameters.
@@ -105,7 +107,9 @@ pub enum ParamsError {
     #[error("the lease must be at least {LEASE_TO_SKEW_RATIO} s")]
     Lease,
     /// The value rate is out of range.
-    #[error("the value rate must be between {VALUES_RATE} and {VALUES_RATE_MAX} bytes per second")]
+    #[error(
+        "the value rate must be between {VALUES_RATE_MIN} and {VALUES_RATE_MAX} bytes per second"
+    )]
     ValuesRate,
     /// The patience is too short for a rebuttal to reach all members, or so long that links would
     /// time out.
@@ -145,8 +149,9 @@ pub struct ClusterSpec {
     pub patience: Option<Duration>,
     /// Lease duration of a note, at least 16 s. Computed if `None`.
     pub lease: Option<Duration>,
-    /// The [value rate](ClusterParams::values_rate), in bytes per second. Defaults to 2,000.
-    pub values_rate: u32,
+    /// The [value rate](ClusterParams::values_rate), from 2,000 to 1,000,000 bytes per second.
+    /// Defaults to 20,000, or 5,000 with [`Preset::Wan`].
+    pub values_rate: Option<u32>,
 }
 
 impl Default for ClusterSpec {
@@ -159,7 +164,7 @@ impl Default for ClusterSpec {
             preset: Preset::Lan,
             patience: None,
             lease: None,
-            values_rate: VALUES_RATE,
+            values_rate: None,
         }
     }
 }
@@ -201,7 +206,7 @@ impl ClusterParams {
             patience_ms: u32::try_from(patience.as_millis()).unwrap_or(u32::MAX),
             lease_s: u32::try_from(lease_s).unwrap_or(u32::MAX),
             max_clock_skew_s: MAX_CLOCK_SKEW_S.min(skew_limit_s),
-            values_rate: spec.values_rate,
+            values_rate: spec.values_rate.unwrap_or_else(|| Timings::of(spec.preset).values_rate),
         };
         params.check()?;
         Ok(params)
@@ -221,7 +226,7 @@ impl ClusterParams {
         if self.members == 0 || self.lease_s == 0 {
             return Err(ParamsError::Zero);
         }
-        if !(VALUES_RATE..=VALUES_RATE_MAX).contains(&self.values_rate) {
+        if !(VALUES_RATE_MIN..=VALUES_RATE_MAX).contains(&self.values_rate) {
             return Err(ParamsError::ValuesRate);
         }
 
@@ -237,21 +242,26 @@ impl ClusterParams {
     /// can be accused and when its lease expires, and members with different ring counts or leases
     /// would disagree on both.
     pub fn can_replace(&self, former: &Self) -> bool {
-        let Self { patience_ms, preset, .. } = *self;
-        *self == Self { patience_ms, preset, ..*former }
+        let Self { patience_ms, preset, values_rate, .. } = *self;
+        *self == Self { patience_ms, preset, values_rate, ..*former }
     }
 
     /// Returns these parameters after `change`.
     ///
     /// # Errors
-    /// Returns [`ParamsError::Patience`] if the patience does not suit the preset.
+    /// Returns [`ParamsError::Patience`] if the patience does not suit the preset, and
+    /// [`ParamsError::ValuesRate`] if the value rate is out of range.
     pub fn with(mut self, change: ParamsChange) -> Result<Self, ParamsError> {
-        let new_preset = change.preset.filter(|preset| *preset != self.preset);
-        let new_default = new_preset.map(|preset| default_patience(self.members, preset));
-        let patience = change.patience.or(new_default).unwrap_or_else(|| self.patience());
+        let mut patience = self.patience();
+        if let Some(preset) = change.preset.filter(|preset| *preset != self.preset) {
+            self.preset = preset;
+            self.values_rate = Timings::of(preset).values_rate;
+            patience = default_patience(self.members, preset);
+        }
 
-        self.preset = new_preset.unwrap_or(self.preset);
+        let patience = change.patience.unwrap_or(patience);
         self.patience_ms = u32::try_from(patience.as_millis()).unwrap_or(u32::MAX);
+        self.values_rate = change.values_rate.unwrap_or(self.values_rate);
 
         self.check()?;
         Ok(self)
@@ -491,6 +501,9 @@ struct Timings {
     ping_timeout_min: Duration,
     /// Maximum interval between pings to a member, across all its monitors.
     ping_period: Duration,
+    /// Default value rate. A correct owner spends at most a tenth of it, which is what the
+    /// narrowest link that suits the preset carries for each pair of members.
+    values_rate: u32,
 }
 
 impl Timings {
@@ -506,6 +519,7 @@ impl Timings {
                 max_round_trip: ms(100),
                 ping_timeout_min: ms(50),
                 ping_period: ms(250),
+                values_rate: 20_000,
             },
             Preset::Lan => Self {
                 patience: ms(2000),
@@ -516,6 +530,7 @@ impl Timings {
                 max_round_trip: ms(150),
                 ping_timeout_min: ms(50),
                 ping_period: ms(434),
+                values_rate: 20_000,
             },
             Preset::Wan => Self {
                 patience: ms(8000),
@@ -526,6 +541,7 @@ impl Timings {
                 max_round_trip: ms(1000),
                 ping_timeout_min: ms(400),
                 ping_period: ms(1000),
+                values_rate: 5_000,
             },
         }
     }
@@ -652,6 +668,14 @@ impl Params {
     /// contact (R9). Each ring supplies two neighbours, so half as many rings as contacts suffice.
     pub(crate) fn gossip_rings(&self) -> u8 {
         self.rings.min(self.contacts.div_ceil(2) as u8)
+    }
+
+    /// Returns the number of shares into which the value rate is divided among `members` members
+    /// (R29): one for each expected attacker, and at least five. Each member's budget refills by
+    /// one share.
+    pub fn value_shares(&self, members: usize) -> u64 {
+        let attackers = members as u64 * u64::from(self.byzantine_ppm) / 1_000_000;
+        attackers.max(VALUES_SHARES_MIN)
     }
 
     /// Returns the detection bound at the current slowdown (R25).

@@ -59,8 +59,9 @@ fn examples() -> BTreeMap<&'static str, Vec<u8>> {
 }
 
 fn cluster() -> ClusterParams {
-    ClusterParams::new(CLUSTER, &ClusterSpec { epsilon_ppm: 1_000, ..ClusterSpec::default() })
-        .expect("default spec is valid")
+    let spec =
+        ClusterSpec { epsilon_ppm: 1_000, values_rate: Some(2_000), ..ClusterSpec::default() };
+    ClusterParams::new(CLUSTER, &spec).expect("default spec is valid")
 }
 
 fn signer() -> P256Signer {

@@ -293,6 +293,18 @@ impl ServiceDefinition {
         Ok(changes(&name, port, Some(encoded), is_passing))
     }
 
+    /// Checks that the local member's roles permit a service with this name.
+    #[doc(hidden)]
+    pub fn check_role(name: &str, view: &View<'_>) -> Result<(), RegistrationError> {
+        let roles = view.grant(&view.me()).roles;
+        let authority = Authority { roles: &roles, is_open: view.root().is_open() };
+        if authority.permits_service(name) {
+            Ok(())
+        } else {
+            Err(RegistrationError::MissingRole(name.to_owned()))
+        }
+    }
+
     /// Checks that the local member may claim the name, tags and addresses. Those in `known` are
     /// exempt: a change of health must succeed even if a role or an address has been withdrawn.
     fn check_new_claims(
@@ -300,12 +312,12 @@ impl ServiceDefinition {
         known: Option<&Record>,
         view: &View<'_>,
     ) -> Result<(), RegistrationError> {
-        let roles = view.grant(&view.me()).roles;
-        let authority = Authority { roles: &roles, is_open: view.root().is_open() };
-        if known.is_none() && !authority.permits_service(&self.name) {
-            return Err(RegistrationError::MissingRole(self.name.clone()));
+        if known.is_none() {
+            Self::check_role(&self.name, view)?;
         }
 
+        let roles = view.grant(&view.me()).roles;
+        let authority = Authority { roles: &roles, is_open: view.root().is_open() };
         for tag in &self.tags {
             let is_known = known.is_some_and(|known| known.tags.contains(tag));
             if !is_known && !authority.permits_tag(tag) {

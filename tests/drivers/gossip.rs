@@ -68,7 +68,10 @@ pub(crate) async fn gossip_reaches_neighbours_and_replies_return<D: Driver>() {
     author.set_gossip(Some("two".into())).await.expect("content is within the size limit");
     wait_for_message::<D>("the new content", &inboxes[1].0, |(_, content)| content == "two").await;
     let too_large = author.set_gossip(Some(vec![0; GOSSIP_MAX + 1].into())).await;
-    assert_eq!(too_large, Err(ClientError::TooLarge { limit: GOSSIP_MAX }));
+    assert_eq!(
+        too_large,
+        Err(ClientError::TooLarge { what: "the bytes in the gossip content", limit: GOSSIP_MAX })
+    );
     author
         .set_gossip(Some(vec![0; GOSSIP_MAX].into()))
         .await

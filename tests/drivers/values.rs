@@ -36,7 +36,7 @@ pub(crate) async fn initial_values_are_published_at_start<D: Driver>() {
     let result =
         cluster.builder::<D>(3).values(|own| own.set("large", vec![0; VALUES_MAX])).start().await;
     assert!(
-        matches!(&result, Err(StartError::Config(error)) if error.to_string().contains("values: exceeds")),
+        matches!(&result, Err(StartError::Config(error)) if error.to_string().contains("initial values: the bytes")),
         "{result:?}"
     );
     drop(newcomer);
@@ -61,7 +61,13 @@ pub(crate) async fn values_propagate_and_are_removed_when_owner_leaves<D: Driver
     wait_for_values::<D>(&mut watch, &mut table, &[("web/port", "8081"), ("web/job", "42")]).await;
     wait_for_values::<D>(&mut watch, &mut table, &[("web/port", "8081")]).await;
     let too_large = owner.values().set("large", vec![0; VALUES_MAX]).await;
-    assert_eq!(too_large, Err(ClientError::TooLarge { limit: VALUES_MAX }));
+    assert_eq!(
+        too_large,
+        Err(ClientError::TooLarge {
+            what: "the bytes in all of this member's keys and values",
+            limit: VALUES_MAX
+        })
+    );
 
     let newcomer = cluster.add::<D>(|builder| builder).await;
     cluster.converge::<D>().await;

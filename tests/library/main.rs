@@ -12,6 +12,7 @@ mod overload;
 mod paths;
 mod promises;
 mod restarts;
+mod values;
 
 /// Creates a simulation for applications that reorders packets, which exposes more races.
 fn simulation(seed: u64) -> ifrit_sim::app::Simulation {

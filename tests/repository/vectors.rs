@@ -38,6 +38,7 @@ fn assert_matches_vector(name: &str, bytes: &[u8]) {
 fn issued_certificates_match_vectors() {
     let mut spec = ClusterSpec::default();
     spec.epsilon_ppm = 1_000;
+    spec.values_rate = Some(2_000);
     let ca = Authority::create(signer(1), ClusterId([3; 32]), &spec, START, END)
         .expect("cluster parameters are valid");
     assert_matches_vector("root.der", ca.root().der());

@@ -20,10 +20,13 @@ use axum::http::StatusCode;
 use ifrit::{
     Client, MemberId,
     discovery::{Health, ServiceDefinition},
-    error::ClientError,
+    error::{ClientError, Stopped},
 };
 use ifrit_driver::service::SERVICES_MAX;
-use ifrit_node::internals::{LOG_INTERVAL, LogThrottle};
+use ifrit_node::{
+    Node,
+    internals::{LOG_INTERVAL, LogThrottle},
+};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -127,6 +130,8 @@ struct State {
     /// The names of the services in maintenance. They need not have an instance, because an
     /// application may deregister while it restarts.
     maintenance: BTreeSet<String>,
+    /// The names of the services in the settings, including those that were refused.
+    configured: BTreeSet<String>,
     /// Whether the agent is about to leave.
     is_withdrawn: bool,
     /// See [`Saved::providers`].
@@ -298,7 +303,8 @@ impl Registry {
         mut invalid: BTreeMap<&String, ApiError>,
     ) -> Result<(), ApiError> {
         let mut state = self.state.lock().await;
-        self.remove_unconfigured(&mut state, configured).await?;
+        state.configured = configured.iter().map(|service| service.name.clone()).collect();
+        self.remove_unconfigured(&mut state).await?;
 
         let mut result = Ok(());
         for ServiceSetting { name, registration } in configured {
@@ -334,14 +340,9 @@ impl Registry {
     }
 
     /// Removes the services that came from the settings, but are no longer in them.
-    async fn remove_unconfigured(
-        &self,
-        state: &mut State,
-        configured: &[ServiceSetting],
-    ) -> Result<(), ApiError> {
-        let names: BTreeSet<_> = configured.iter().map(|service| &service.name).collect();
+    async fn remove_unconfigured(&self, state: &mut State) -> Result<(), ApiError> {
         while let Some(index) =
-            state.position(|own| own.is_configured && !names.contains(&own.name))
+            state.position(|own| own.is_configured && !state.configured.contains(&own.name))
         {
             let name = state.entries[index].own.name.clone();
             state.maintenance.remove(&name);
@@ -364,6 +365,20 @@ impl Registry {
                 .to_owned(),
         };
         state.entries.iter().map(row).collect()
+    }
+
+    /// Returns the names of the services that no member lists, because this agent lacks their role.
+    pub(crate) async fn without_role(&self) -> Result<BTreeSet<String>, Stopped> {
+        let state = self.state.lock().await;
+        let mut names = state.configured.clone();
+        names.extend(state.entries.iter().map(|entry| entry.own.name.clone()));
+        drop(state);
+
+        let retain_refused = move |node: &Node| {
+            names.retain(|name| ServiceDefinition::check_role(name, &node.view()).is_err());
+            names
+        };
+        self.client.diagnostics().query(retain_refused).await
     }
 
     pub(crate) fn check_counts(&self) -> CheckCounts {
@@ -671,8 +686,8 @@ impl Registry {
     async fn publish(&self, own: &Own, health: Health) -> Result<Duration, ApiError> {
         match self.client.services().register(&own.definition(), health).await {
             Ok(scheduled) => Ok(scheduled.delay),
-            Err(ClientError::TooLarge { limit }) => Err(ApiError::bad_request(format!(
-                "this agent's services and values would exceed {limit} bytes: remove some"
+            Err(error @ ClientError::TooLarge { .. }) => Err(ApiError::bad_request(format!(
+                "{error}: remove some of this agent's services or values"
             ))),
             Err(error) => Err(error.into()),
         }

@@ -161,6 +161,7 @@ pub(super) async fn about(agent: &Running, settings: &AgentSettings) -> Result<A
         patience_ms: cluster.patience_ms,
         warnings: client.diagnostics().warnings().iter().map(ToString::to_string).collect(),
         problems: problems(client, &agent.catalog.latest()).await?,
+        services_without_role: Vec::from_iter(agent.registry.without_role().await?),
         settings: as_toml(settings).iter().map(|(key, value)| format!("{key} = {value}")).collect(),
     })
 }

@@ -47,9 +47,9 @@ pub(crate) struct PlanArgs {
     pub(crate) patience: Option<Duration>,
     /// Value rate, which limits how often members can change the key-value pairs that they publish.
     /// It is the most traffic, in bytes per second, that all tolerated attackers together can cause
-    /// at each member with such changes. From 2000 to 1000000.
-    #[arg(long, value_name = "BYTES", default_value_t = ClusterSpec::default().values_rate)]
-    pub(crate) values_rate: u32,
+    /// at each member with such changes. From 2000 to 1000000. [default: 20000, or 5000 for wan]
+    #[arg(long, value_name = "BYTES")]
+    pub(crate) values_rate: Option<u32>,
 }
 
 /// Combined size of a ping and its acknowledgement, including IPv4 and UDP headers. Measured with
@@ -142,7 +142,7 @@ impl Plan {
 
     /// Returns the number of shares into which the value budget is divided (R29).
     fn value_shares(&self) -> f64 {
-        (f64::from(self.members) * f64::from(self.cluster.byzantine_ppm) / 1e6).floor().max(1.0)
+        self.params.value_shares(self.members as usize) as f64
     }
 
     /// Returns the sustained interval between small changes to one member's values. A correct
@@ -155,9 +155,10 @@ impl Plan {
     /// Returns the bytes per second that reach each member if all members exhaust their value
     /// budgets.
     fn value_bytes_max(&self) -> f64 {
-        let attackers = self.value_shares();
-        let share = f64::from(self.cluster.values_rate) / attackers;
-        share * (attackers + (f64::from(self.members) - attackers) / 2.0)
+        let members = f64::from(self.members);
+        let attackers = (members * f64::from(self.cluster.byzantine_ppm) / 1e6).floor().max(1.0);
+        let share = f64::from(self.cluster.values_rate) / self.value_shares();
+        share * (attackers + (members - attackers) / 2.0)
     }
 
     fn memory(&self) -> u64 {
@@ -405,7 +406,7 @@ mod tests {
 
     fn plan(members: u32, byzantine: u32, preset: Preset) -> anyhow::Result<Plan> {
         Plan::new(&PlanArgs {
-            values_rate: ClusterSpec::default().values_rate,
+            values_rate: None,
             members,
             byzantine: Ppm(byzantine),
             epsilon: Ppm(1_000),

@@ -16,6 +16,7 @@ use anstyle::Style;
 use axum::http::Method;
 use clap::{Args, builder::NonEmptyStringValueParser};
 use ifrit::discovery::Health;
+use ifrit_driver::service::RegistrationError;
 use ifrit_node::internals::some_of;
 use serde_json::json;
 use std::{collections::BTreeSet, time::Duration};
@@ -64,6 +65,11 @@ pub(crate) fn list(args: &ServicesArgs, out: Out) -> anyhow::Result<()> {
     let own: Vec<LocalService> = api.get("/v1/agent/services")?;
     if about.open {
         warn("this is an open cluster: any member can offer any service");
+    }
+    for name in &about.services_without_role {
+        if args.service.as_ref().is_none_or(|service| service == name) {
+            warn(RegistrationError::MissingRole(name.clone()));
+        }
     }
 
     out.rows(&rows, || {

@@ -270,7 +270,7 @@ pub enum Notification {
         until: Wall,
     },
     /// The CA has reissued the root ([`View::root`](crate::protocol::view::View::root)) to change
-    /// the patience or the preset. Certificates are unaffected.
+    /// the patience, the preset or the value rate. Certificates are unaffected.
     TimingChanged,
     /// The addresses, tags or grant of a live member, possibly the local one, have changed.
     Updated {

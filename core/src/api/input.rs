@@ -316,8 +316,10 @@ pub enum Refused {
     #[error("not a probe, an answer or a current will of this cluster")]
     InvalidPacket,
     /// The command's data exceeds a limit.
-    #[error("exceeds the limit of {limit}")]
+    #[error("{what} would exceed the limit of {limit}")]
     TooLarge {
+        /// The quantity that is limited, in words, with its unit.
+        what: &'static str,
         /// The limit.
         limit: usize,
     },

@@ -11,8 +11,9 @@
 //! root, because anyone can create an "old" root and sign with it. Those members accept a bundle
 //! only in a revocation list signed by the new root, or from the CA during enrolment.
 //!
-//! To change only the timing (patience and preset), the CA *reissues* its root with the same key
-//! and name and a later start time. Certificates and invites stay valid, so there is no transition.
+//! To change only the timing (patience, preset and value rate), the CA *reissues* its root with the
+//! same key and name and a later start time. Certificates and invites stay valid, so there is no
+//! transition.
 
 use super::{
     CertificateError, Root,

@@ -616,7 +616,7 @@ fn validity_allows_clock_skew_at_both_ends() {
 
 #[test]
 fn parameter_encoding_is_stable() {
-    let params = ClusterParams { patience_ms: 0x373, ..cluster_params() };
+    let params = ClusterParams { patience_ms: 0x373, values_rate: 2_000, ..cluster_params() };
     let bytes = params.encode();
     assert_eq!(bytes[..2], [3, 1]);
     assert_eq!(

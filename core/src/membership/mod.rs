@@ -158,13 +158,6 @@ impl Membership {
         self.records.roster().len() as u64 * 1024
     }
 
-    /// Returns the assumed maximum number of Byzantine members that are not skippable, which is at
-    /// least one.
-    pub(crate) fn byzantine_max(&self) -> u64 {
-        let byzantine_ppm = u64::from(self.params().byzantine_ppm);
-        (self.non_skippable() as u64 * byzantine_ppm / 1_000_000).max(1)
-    }
-
     /// Returns the number of members that have not left, including the local member.
     pub(crate) fn remaining(&self) -> usize {
         self.len() - self.records.departed()

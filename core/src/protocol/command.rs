@@ -77,15 +77,17 @@ impl Protocol {
 
     fn admit_command(&self, command: &Command, now: Now) -> Result<(), Refused> {
         match command {
-            Command::SetTags(tags) if tags.len() > TAGS_MAX => {
-                Err(Refused::TooLarge { limit: TAGS_MAX })
-            }
-            Command::SetAddrs(addrs) if addrs.len() > ADDRS_MAX => {
-                Err(Refused::TooLarge { limit: ADDRS_MAX })
-            }
+            Command::SetTags(tags) if tags.len() > TAGS_MAX => Err(Refused::TooLarge {
+                what: "the bytes in all of this member's tags",
+                limit: TAGS_MAX,
+            }),
+            Command::SetAddrs(addrs) if addrs.len() > ADDRS_MAX => Err(Refused::TooLarge {
+                what: "the number of advertised addresses",
+                limit: ADDRS_MAX,
+            }),
             Command::SetAddrs(addrs) => Ok(Undialable::check(addrs)?),
             Command::SetSeeds(seeds) if usize::from(seeds.count) > SEEDS_MAX => {
-                Err(Refused::TooLarge { limit: SEEDS_MAX })
+                Err(Refused::TooLarge { what: "the number of seeds", limit: SEEDS_MAX })
             }
             Command::SetValues(changes) => self.values.check(changes),
             Command::SetCertificate(der) => self

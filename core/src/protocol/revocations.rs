@@ -84,6 +84,9 @@ impl Protocol {
             self.membership.rotate_root(until, change.has_new_key, now);
             self.links.rotate_root(until, change.has_new_key, self.membership.params(), now);
         }
+        if self.trust.cluster().values_rate != self.membership.params().values_rate {
+            self.values.on_new_rate();
+        }
         if change.has_new_timing {
             self.membership.change_timing(self.trust.cluster(), now.mono);
         }

@@ -306,6 +306,12 @@ impl View<'_> {
         self.0.values.delay(&self.0.membership, self.0.now.mono)
     }
 
+    /// Returns `true` if, within the last 20 s, a change of the local member's values has had to
+    /// wait for more than a second for the budget (R29).
+    pub fn has_delayed_values(&self) -> bool {
+        self.0.values.is_delayed(self.0.now.mono)
+    }
+
     /// Returns the time by which the other members know whether this member is draining, or `None`
     /// while a change of the flag waits for its note.
     ///

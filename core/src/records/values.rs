@@ -13,7 +13,7 @@ use crate::{
     MemberId,
     codes::{BODY_VALUES, BODY_VERSION, HASH_VALUES},
     crypto::{Hash, ShortHash, Signed, Signer, hash},
-    limits::{VALUE_KEY_MAX, VALUES_MAX, VALUES_REMOVED_MAX},
+    limits::{VALUES_MAX, VALUES_REMOVED_MAX},
     params::ClusterParams,
     util::read::Reader,
 };
@@ -190,9 +190,7 @@ fn read(bytes: &[u8]) -> Option<Vec<Pair<'_>>> {
         pairs.push(Pair::read(&mut reader)?);
     }
 
-    let is_well_formed = pairs.is_sorted_by(|a, b| a.key < b.key)
-        && pairs.iter().all(|pair| pair.key.len() <= VALUE_KEY_MAX);
-    is_well_formed.then_some(pairs)
+    pairs.is_sorted_by(|a, b| a.key < b.key).then_some(pairs)
 }
 
 fn write<'a>(pairs: impl IntoIterator<Item = &'a Pair<'a>>) -> Vec<u8> {

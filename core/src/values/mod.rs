@@ -31,8 +31,9 @@ use crate::{
     crypto::{Hash, ShortHash, Signer, hash},
     intake::trust::Trust,
     limits::{
-        BULK, SYNC_MAX, VALUES_BURST, VALUES_CHANGE, VALUES_LANE_MAX, VALUES_MAX, VALUES_PUSH_MAX,
-        VALUES_REMOVED_MAX, VALUES_SYNC_BURST, VALUES_SYNC_RATE,
+        BULK, SYNC_MAX, VALUES_BURST, VALUES_CHANGE, VALUES_DELAY_REPORTED, VALUES_DELAY_TOLERATED,
+        VALUES_LANE_MAX, VALUES_MAX, VALUES_PUSH_MAX, VALUES_REMOVED_MAX, VALUES_SYNC_BURST,
+        VALUES_SYNC_RATE,
     },
     links::Outbox,
     liveness::Liveness,
@@ -83,6 +84,8 @@ pub(crate) struct Values {
     /// Time at which the last local set was signed, and the neighbours that have confirmed it.
     signed_at: Option<Mono>,
     confirmed: BTreeSet<MemberId>,
+    /// The last time at which a local change had a long wait for the rate limit ahead of it.
+    delayed_at: Option<Mono>,
     /// For members that have returned with newer values, the lowest set that may be shown (R33).
     required: BTreeMap<MemberId, Required>,
     /// Members whose values changed since the last [`Values::report`].
@@ -125,7 +128,7 @@ pub(crate) struct ValuesContext<'a> {
 
 /// Returns the rate limit that peers apply to each owner (R29).
 fn owner_limit(members: &Membership) -> RateLimit {
-    let period = Duration::from_secs(members.byzantine_max());
+    let period = Duration::from_secs(members.params().value_shares(members.non_skippable()));
     RateLimit { burst: VALUES_BURST, tokens: members.params().values_rate.into(), period }
 }
 
@@ -223,6 +226,18 @@ impl Values {
         self.local.next_signature(publish_limit(members)).map_or(Duration::ZERO, |at| at.since(now))
     }
 
+    /// Returns `true` if a local change has recently had to wait long for the rate limit (R29).
+    pub(crate) fn is_delayed(&self, now: Mono) -> bool {
+        self.delayed_at.is_some_and(|at| now < at + VALUES_DELAY_REPORTED)
+    }
+
+    /// Refills all budgets, because the value rate has changed (R29). A bucket stores its debt as a
+    /// time, so a debt from a lower rate would block its owner for longer than before.
+    pub(crate) fn on_new_rate(&mut self) {
+        self.local.refill();
+        self.store.refill();
+    }
+
     /// Signs a new set if the values have changed and the rate limit allows it (R32). Its sequence
     /// number is at least `epoch`, which no earlier generation has reached, and exceeds that of any
     /// set stored by peers. [`Values::push`] must follow.
@@ -237,6 +252,10 @@ impl Values {
         let limit = publish_limit(ctx.members);
         if self.local.expire(now) {
             self.changed.insert(me);
+        }
+
+        if self.delay(ctx.members, now) > VALUES_DELAY_TOLERATED {
+            self.delayed_at = Some(now);
         }
 
         let is_due = self.local.is_due(limit, now);

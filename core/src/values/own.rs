@@ -49,7 +49,10 @@ impl LocalValues {
     /// Checks the changes against the size limits.
     pub(super) fn check(&self, changes: &[SetValue]) -> Result<(), Refused> {
         if changes.iter().any(|change| change.key.len() > VALUE_KEY_MAX) {
-            return Err(Refused::TooLarge { limit: VALUE_KEY_MAX });
+            return Err(Refused::TooLarge {
+                what: "the bytes in a value's key",
+                limit: VALUE_KEY_MAX,
+            });
         }
 
         // The pairs as they would be after the changes.
@@ -70,9 +73,15 @@ impl LocalValues {
             pairs.iter().map(|(key, value)| PAIR_OVERHEAD + key.len() + value.len).sum();
         let withdrawable = pairs.values().filter(|value| value.is_withdrawable).count();
         if size > VALUES_MAX {
-            Err(Refused::TooLarge { limit: VALUES_MAX })
+            Err(Refused::TooLarge {
+                what: "the bytes in all of this member's keys and values",
+                limit: VALUES_MAX,
+            })
         } else if withdrawable > VALUES_WITHDRAWABLE_MAX {
-            Err(Refused::TooLarge { limit: VALUES_WITHDRAWABLE_MAX })
+            Err(Refused::TooLarge {
+                what: "the number of service instances and other withdrawable keys",
+                limit: VALUES_WITHDRAWABLE_MAX,
+            })
         } else {
             Ok(())
         }
@@ -182,6 +191,10 @@ impl LocalValues {
         self.spent.take(cost as u64, limit, now);
     }
 
+    pub(super) fn refill(&mut self) {
+        self.spent = TokenBucket::default();
+    }
+
     /// Records that the current pairs match the last signed set.
     pub(super) fn on_unchanged(&mut self) {
         self.is_stale = false;
@@ -242,7 +255,10 @@ mod tests {
     #[test]
     fn r26_oversized_change_is_rejected_up_front() {
         let mut own = LocalValues::default();
-        let too_large = Err(Refused::TooLarge { limit: VALUES_MAX });
+        let too_large = Err(Refused::TooLarge {
+            what: "the bytes in all of this member's keys and values",
+            limit: VALUES_MAX,
+        });
         let half = VALUES_MAX / 2;
 
         own.set(vec![change("a", Some(half), None)], Mono(0));
@@ -251,7 +267,8 @@ mod tests {
         assert_eq!(own.check(&[change("a", Some(half + 99), None)]), Ok(()));
 
         let long = "k".repeat(VALUE_KEY_MAX + 1);
-        let too_long = Err(Refused::TooLarge { limit: VALUE_KEY_MAX });
+        let too_long =
+            Err(Refused::TooLarge { what: "the bytes in a value's key", limit: VALUE_KEY_MAX });
         assert_eq!(own.check(&[change(&long, None, None)]), too_long);
 
         let claim = |n| SetValue { is_withdrawable: true, ..change(&"k".repeat(n), Some(0), None) };

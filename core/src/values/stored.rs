@@ -60,6 +60,11 @@ impl SetStore {
         self.spent.retain(|_, spent| !spent.is_full(now));
     }
 
+    /// Refills the budgets of all owners.
+    pub(super) fn refill(&mut self) {
+        self.spent.clear();
+    }
+
     /// Stores a set, and charges `cost` bytes to its owner.
     pub(super) fn put(
         &mut self,

@@ -68,8 +68,10 @@ pub enum ClientError {
     #[cfg(feature = "discovery")]
     Registration(#[from] crate::service::RegistrationError),
     /// The data exceeds a limit on its size or number.
-    #[error("exceeds the limit of {limit}")]
+    #[error("{what} would exceed the limit of {limit}")]
     TooLarge {
+        /// The quantity that is limited, in words, with its unit.
+        what: &'static str,
         /// The limit.
         limit: usize,
     },
@@ -98,7 +100,7 @@ impl From<Refused> for OperationError {
     fn from(refused: Refused) -> Self {
         match refused {
             Refused::Backpressure => Self::Backpressure,
-            Refused::TooLarge { limit } => ClientError::TooLarge { limit }.into(),
+            Refused::TooLarge { what, limit } => ClientError::TooLarge { what, limit }.into(),
             Refused::Left => ClientError::Stopped(Stopped).into(),
             refused => ClientError::Invalid(refused.to_string()).into(),
         }

@@ -442,6 +442,10 @@ impl Client {
     /// start again with each *generation* of this member. A generation is the life of a member from
     /// one start to its exit.
     ///
+    /// **Broadcasts alone cannot keep state replicated,** because a member that is away for ten
+    /// minutes can miss some without being told. Members must also exchange their state
+    /// periodically, as in the example `replicated_register`.
+    ///
     /// # Rate limit
     /// The call waits if this member would exceed the rate that peers accept, which is 1 MiB/s. It
     /// also waits if this member would send faster than its fastest neighbour receives. Both limits

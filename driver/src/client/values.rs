@@ -50,12 +50,17 @@ impl Client {
 /// # Update rate
 /// A change normally reaches all members within a second. Every change creates work for all
 /// members, however, so a token bucket limits each member's changes (R29). This *budget* allows a
-/// burst of 16 KiB. It refills at 1 kB/s in a cluster of up to 19 members, and at 10 B/s in a
-/// cluster of 1,000 members. A change costs its size plus 768 bytes.
+/// burst of 16 KiB. A change costs its size plus 768 bytes, so batch changes with
+/// [`update`](Self::update). With the default *value rate*, the budget refills at 2 kB/s in a
+/// cluster of up to 59 members, and at 100 B/s in a cluster of 1,000. With the preset `wan`, it
+/// refills a quarter as fast.
 ///
-/// **A member can therefore make a burst of about 19 small changes. After that, it can make one
-/// change per second among 10 members, or one change per 90 s among 1,000 members.** Further
-/// changes, to any key, are coalesced and delayed. [`Scheduled::delay`] tells you for how long.
+/// **A member can therefore make a burst of about 19 small changes. After that, it can make two
+/// changes per second among 50 members, or one change per 9 s among 1,000 members.** Further
+/// changes, to any key, are coalesced and delayed. [`Scheduled::delay`] tells you for how long, and
+/// a delay of more than a second is reported as
+/// [`Problem::ValuesDelayed`](crate::Problem::ValuesDelayed). If the cluster's links can carry
+/// more, raise the rate with `ifrit ca rotate --values-rate`.
 #[derive(Clone, Copy, Debug)]
 pub struct Values<'a>(&'a Client);
 

@@ -634,7 +634,7 @@ impl Node {
         if self.app.set_gossip(content) {
             Ok(())
         } else {
-            Err(Refused::TooLarge { limit: GOSSIP_MAX })
+            Err(Refused::TooLarge { what: "the bytes in the gossip content", limit: GOSSIP_MAX })
         }
     }
 

@@ -268,7 +268,10 @@ impl Event {
             }
             Notification::TimingChanged => {
                 let params = &view.root().params;
-                Self::Notice(Notice::TimingChanged { patience_ms: params.patience_ms })
+                Self::Notice(Notice::TimingChanged {
+                    patience_ms: params.patience_ms,
+                    values_rate: params.values_rate,
+                })
             }
             Notification::AccusedMyself { accusation } => {
                 Self::Notice(Notice::AccusedMyself { evidence: Evidence::new(accusation, view) })

@@ -26,11 +26,13 @@ pub enum Notice {
         /// epoch.
         until_ms: u64,
     },
-    /// The CA has changed the cluster's timing preset or its patience, which is the longest pause
-    /// that a healthy member can take without being reported down.
+    /// The CA has changed the cluster's preset, patience or value rate.
     TimingChanged {
-        /// The new patience in milliseconds.
+        /// The patience in milliseconds: the longest pause that a healthy member can take without
+        /// being reported down.
         patience_ms: u32,
+        /// The value rate in bytes per second.
+        values_rate: u32,
     },
     /// The local member has been accused. It rebuts the accusation automatically.
     AccusedMyself {
@@ -148,9 +150,10 @@ impl fmt::Display for Notice {
                  machine for pauses and packet loss, or increase the cluster's patience",
                 name(member)
             ),
-            Self::TimingChanged { patience_ms } => write!(
+            Self::TimingChanged { patience_ms, values_rate } => write!(
                 f,
-                "the cluster has a new root certificate with the same key; its patience is {patience_ms} ms"
+                "the cluster has a new root certificate with the same key; its patience is {patience_ms} ms, and its \
+                 value rate is {values_rate} B/s"
             ),
             Self::RootRotated { .. } => f.write_str("the cluster has a new root certificate"),
             Self::AccusedMyself { evidence } => {

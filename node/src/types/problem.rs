@@ -134,6 +134,11 @@ pub enum Problem {
         /// The member.
         member: Member,
     },
+    /// A change of this member's values has had to wait for more than a second, because the member
+    /// has used up its share of the cluster's value rate.
+    ///
+    /// Ends 20 s after the last such wait.
+    ValuesDelayed,
     /// Most of this member's requests on a topic have timed out or been cancelled for ten seconds.
     ///
     /// Ends when that has not been so for five seconds, or the topic has been idle for 15.
@@ -249,6 +254,7 @@ impl Problem {
             | Self::SaveFailed { .. }
             | Self::RuntimeBlocked
             | Self::SelfDrained
+            | Self::ValuesDelayed
             | Self::OutgoingTimeouts { .. }
             | Self::IncomingTimeouts { .. }
             | Self::SeedsUnreachable { .. }
@@ -290,6 +296,11 @@ impl fmt::Display for Problem {
             ),
             Self::SelfDrained => f.write_str(
                 "this member loses most packets to all of its peers, and takes no work until that ends: check this host's network",
+            ),
+            Self::ValuesDelayed => f.write_str(
+                "changes of this member's values wait for more than a second, because they exceed its share of the \
+                 value rate: make fewer changes, batch them with `Values::update`, or raise the rate with \
+                 `ifrit ca rotate --values-rate` (not in an open cluster); use a tag or the draining flag for readiness",
             ),
             Self::OutgoingTimeouts { topic } => write!(
                 f,
@@ -442,6 +453,7 @@ impl ProblemKind {
             Self::SaveFailed => "state saved after earlier failures",
             Self::RuntimeBlocked => "the application's runtime starts handlers again",
             Self::SelfDrained => "this member no longer drains itself for packet loss",
+            Self::ValuesDelayed => "changes of this member's values no longer wait",
             Self::OutgoingTimeouts => "this member's requests no longer mostly time out",
             Self::IncomingTimeouts => "requests to this member no longer mostly time out",
             Self::Lossy => "is no longer seen to lose pings",

@@ -126,7 +126,9 @@ impl Problems {
 
         let blocked = duplicate.into_iter().chain(find_blocked(view, is_duplicate));
         let drained = view.is_lossy().then_some(Problem::SelfDrained);
-        for problem in self.find_lossy(view).into_iter().chain(drained).chain(blocked) {
+        let delayed = view.has_delayed_values().then_some(Problem::ValuesDelayed);
+        let found = self.find_lossy(view).into_iter().chain(drained).chain(delayed).chain(blocked);
+        for problem in found {
             let is_new = self.record(&problem, now);
             if is_new {
                 events.push(problem.into());
@@ -249,6 +251,7 @@ fn has_ended(open: &OpenProblem, member: MemberId, view: &View<'_>, is_duplicate
         ProblemKind::CaClockWrong => view.is_clock_wrong(),
         ProblemKind::Unreachable => reachability.relay.is_none(),
         ProblemKind::ValuesMissing => !view.has_overdue_values(&member),
+        ProblemKind::ValuesDelayed => !view.has_delayed_values(),
         ProblemKind::SeedsUnreachable => view.is_ready() || (view.joined() && !view.is_isolated()),
         ProblemKind::NoContacts => view.live() > 1,
         // Whoever has reported these also resolves them.

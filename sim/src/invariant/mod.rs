@@ -245,8 +245,7 @@ impl WorldSnapshot<'_> {
     /// Returns the longest time for which the owner's budget can delay a change of its values
     /// (R29).
     fn values_delay_max(&self) -> Duration {
-        let attackers = self.world.len() as u64 * u64::from(self.params.byzantine_ppm) / 1_000_000;
-        let cost = (VALUES_CHANGE + VALUES_MAX) as u64 * attackers.max(1);
+        let cost = (VALUES_CHANGE + VALUES_MAX) as u64 * self.params.value_shares(self.world.len());
         Duration::from_secs((2 * cost).div_ceil(self.params.values_rate.into()))
     }
 

@@ -443,7 +443,7 @@ impl Scenario {
         spec.preset = self.preset;
         spec.patience = params.patience;
         spec.lease = params.lease;
-        spec.values_rate = params.values_rate.unwrap_or(spec.values_rate);
+        spec.values_rate = params.values_rate;
         spec
     }
 

@@ -41,6 +41,8 @@ pub(crate) static WORLD: LazyLock<World> = LazyLock::new(|| {
     let mut spec = ClusterSpec::default();
     spec.members = MEMBERS as u32;
     spec.rings = Some(5);
+    // The corpus contains roots with this rate.
+    spec.values_rate = Some(2_000);
     let cluster = ClusterId([3; 32]);
     let ca = Authority::create(key(200), cluster, &spec, START, START + 10 * YEAR)
         .expect("cluster parameters are valid");

@@ -1,11 +1,11 @@
 //! R26 to R33: values that members publish to the whole cluster.
 
-use super::{converged, s, without_audits};
+use super::{s, without_audits};
 use ifrit_core::{
     Command, Lane, MemberId, Mono, Notification, PersistedState, SetValue, VALUES_MAX,
     internals::{
         FRAME_VALUES, FRAME_VALUES_ANNOUNCE, FRAME_VALUES_SYNC_RESPONSE, VALUES_BURST,
-        VALUES_CHANGE, VALUES_RATE, VALUES_SYNC_BURST, VALUES_SYNC_RATE, VALUES_WITHDRAWABLE_MAX,
+        VALUES_CHANGE, VALUES_SYNC_BURST, VALUES_SYNC_RATE, VALUES_WITHDRAWABLE_MAX,
     },
     records::{Note, NoteFields},
     view::State,
@@ -16,6 +16,13 @@ use ifrit_sim::{
     world::{AdversaryCtx, Interceptor, Message, Observation},
 };
 use std::{collections::BTreeMap, time::Duration};
+
+/// Returns a cluster with the lowest value rate, so that a few changes exhaust a budget for long.
+fn converged(members: usize, rings: u8, seed: u64) -> World {
+    let mut setup = Setup::new(members, seed).rings(rings);
+    setup.spec.values_rate = Some(2_000);
+    World::converged(setup)
+}
 
 /// Runs until all correct members have the values of `owner`, and returns the elapsed time.
 fn spread(world: &mut World, owner: usize, limit: Duration) -> Duration {
@@ -259,9 +266,9 @@ fn r27_values_equivocation_resolves_to_same_set() {
 /// Health checks flap, while the application changes a large value as fast as it can.
 #[test]
 fn r29_withdrawals_are_never_delayed_and_carry_no_other_changes() {
-    let mut world = converged(30, 7, 1);
+    let mut world = super::converged(30, 7, 1);
     let owner = 7;
-    let keys: Vec<_> = (0..VALUES_WITHDRAWABLE_MAX).map(|index| format!("{index:0>128}")).collect();
+    let keys: Vec<_> = (0..VALUES_WITHDRAWABLE_MAX).map(|index| format!("{index:0>255}")).collect();
 
     let claim = |world: &mut World, key: &str, is_healthy: bool| {
         let value = is_healthy.then(|| vec![1]);
@@ -342,7 +349,7 @@ fn r29_traffic_from_value_churn_stays_within_bound() {
     world.run_for(s(seconds));
 
     let attacker_count = attackers.len() as u64;
-    let sets = u64::from(VALUES_RATE) * seconds
+    let sets = u64::from(world.params().values_rate) * seconds
         + attacker_count * (VALUES_BURST + VALUES_MAX as u64 + VALUES_CHANGE as u64);
     let syncs = VALUES_SYNC_RATE * seconds + VALUES_BURST + VALUES_SYNC_BURST * members as u64;
     // Each attacker announces five sets per second to its neighbours, at 36 bytes each.

@@ -84,6 +84,8 @@ pub(crate) struct AboutRow {
     pub(crate) warnings: Vec<String>,
     /// The faults that the agent has diagnosed, and that have not ended.
     pub(crate) problems: Vec<ProblemRow>,
+    /// The agent's services that lookups omit, because its certificate lacks their role.
+    pub(crate) services_without_role: Vec<String>,
     /// Settings as lines of TOML.
     pub(crate) settings: Vec<String>,
 }

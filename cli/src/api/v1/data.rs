@@ -22,7 +22,6 @@ use ifrit::{
     identity::{Signature, SignatureStatus},
     values::Value,
 };
-use ifrit_core::{VALUE_KEY_MAX, VALUES_MAX};
 use ifrit_driver::service::RESERVED_KEY_PREFIX;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -155,7 +154,7 @@ pub(super) struct Scheduled {
 
 /// Publish the body as a value of this member, until the agent restarts.
 #[utoipa::path(put, path = "/v1/agent/values/{key}",
-    params(("key" = String, Path, description = "Up to 128 bytes; may contain slashes."), Lifetime),
+    params(("key" = String, Path, description = "Up to 255 bytes; may contain slashes."), Lifetime),
     request_body(content = inline(Binary), content_type = "application/octet-stream"),
     responses((status = 200, body = Scheduled)))]
 pub(super) async fn set_value(
@@ -200,12 +199,9 @@ fn scheduled(
 ) -> Result<Json<Scheduled>, ApiError> {
     match result {
         Ok(scheduled) => Ok(Json(Scheduled { delay_ms: scheduled.delay.as_millis() as u64 })),
-        Err(ClientError::TooLarge { .. }) => Err(ApiError::new(
-            StatusCode::PAYLOAD_TOO_LARGE,
-            format!(
-                "a key has at most {VALUE_KEY_MAX} bytes, and all of a member's values at most {VALUES_MAX}"
-            ),
-        )),
+        Err(error @ ClientError::TooLarge { .. }) => {
+            Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, error.to_string()))
+        }
         Err(error) => Err(error.into()),
     }
 }

@@ -140,6 +140,7 @@ pub(super) enum Response {
         fingerprint: Vec<u8>,
         until_ms: Option<u64>,
         patience_ms: u32,
+        values_rate: u32,
         list: String,
     },
     Revocations {
@@ -393,6 +394,7 @@ fn rotate(ca: &Ca, overlap: Option<Duration>, change: ParamsChange) -> Result<Re
         fingerprint: root.fingerprint.to_vec(),
         until_ms,
         patience_ms: root.params.patience_ms,
+        values_rate: root.params.values_rate,
         list,
     })
 }

@@ -19,7 +19,6 @@ use ifrit_driver::{
 };
 use serde_json::json;
 use std::{
-    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -31,8 +30,9 @@ Examples:
   ifrit ca init --dir ca --members 100 --byzantine 0.2 --preset wan
   ifrit ca init --dir net --open           without a CA: see `ifrit agent --open`
 
-These parameters apply to all members. The defaults are a good starting point. Only four parameters can change \
-later: `ifrit ca serve` changes --cert-lifetime and --grace, and `ifrit ca rotate` changes --patience and --preset.
+These parameters apply to all members. The defaults are a good starting point. Only five parameters can change \
+later: `ifrit ca serve` changes --cert-lifetime and --grace, and `ifrit ca rotate` changes --patience, --preset \
+and --values-rate.
 
 Members are arranged on several rings, in a different order on each. A member's predecessor on a ring is its \
 monitor, which pings it. A crash is detected within seconds as long as fewer than half of the member's monitors are \
@@ -45,8 +45,8 @@ pub(crate) struct InitArgs {
     /// Directory for the CA's key, invites and certificates. Created if missing.
     #[arg(long, env = "IFRIT_CA_DIR", hide_env_values = true)]
     pub(crate) dir: PathBuf,
-    /// Succeed without a change if the directory already has a CA with the same size, rings, lease
-    /// and value rate.
+    /// Succeed without a change if the directory already has a CA with the same size, rings and
+    /// lease.
     #[arg(long, conflicts_with = "open")]
     pub(crate) if_missing: bool,
     /// Expected number of members. The actual number may be lower or higher.
@@ -64,8 +64,8 @@ pub(crate) struct InitArgs {
     /// --byzantine and --epsilon.
     #[arg(long, value_name = "COUNT")]
     pub(crate) rings: Option<u8>,
-    /// Create a cluster without a CA. Anyone with its root file can add members, so it has no
-    /// Byzantine fault tolerance.
+    /// Create a cluster without a CA, whose root file is a shared secret. Anyone with that file can
+    /// add members, so the cluster has no Byzantine fault tolerance.
     #[arg(long, conflicts_with = "cert_lifetime")]
     pub(crate) open: bool,
     /// Kind of network. Together with the patience, it determines all timeouts.
@@ -81,9 +81,9 @@ pub(crate) struct InitArgs {
     pub(crate) lease: Option<Duration>,
     /// Value rate, which limits how often members can change the key-value pairs that they publish.
     /// It is the most traffic, in bytes per second, that all tolerated attackers together can cause
-    /// at each member with such changes. From 2000 to 1000000.
-    #[arg(long, value_name = "BYTES", default_value_t = ClusterSpec::default().values_rate)]
-    pub(crate) values_rate: u32,
+    /// at each member with such changes. From 2000 to 1000000. [default: 20000, or 5000 for wan]
+    #[arg(long, value_name = "BYTES")]
+    pub(crate) values_rate: Option<u32>,
     /// Lifetime of member certificates. Agents renew them automatically. [default: 365d]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) cert_lifetime: Option<Duration>,
@@ -155,12 +155,10 @@ fn print_created(root: &Root, args: &InitArgs, out: Out) -> anyhow::Result<()> {
 
 /// Checks the parameters of an existing cluster, except those that `ifrit ca rotate` changes.
 fn keep(root: &Root, spec: &ClusterSpec, out: Out) -> anyhow::Result<()> {
-    let ClusterParams { id, preset, patience_ms, .. } = root.params;
-    let wanted =
-        ClusterParams::new(id, spec).map(|params| ClusterParams { preset, patience_ms, ..params });
-    if wanted != Ok(root.params) {
+    let id = root.params.id;
+    if !ClusterParams::new(id, spec).is_ok_and(|wanted| wanted.can_replace(&root.params)) {
         return Err(bad_input(format!(
-            "the CA exists, but has other parameters for its size, rings, lease or value rate: {:?}",
+            "the CA exists, but has other parameters for its size, rings or lease: {:?}",
             root.params
         )));
     }
@@ -203,7 +201,6 @@ fn create_open_cluster(dir: &Path, spec: &ClusterSpec) -> anyhow::Result<Root> {
     std::fs::create_dir_all(dir).with_context(|| format!("failed to create {}", dir.display()))?;
     ifrit_driver::host::system()
         .write_atomic(&file, pem.as_bytes())
-        .and_then(|()| std::fs::set_permissions(&file, PermissionsExt::from_mode(0o644)))
         .with_context(|| format!("failed to write {}", file.display()))?;
     Ok(root)
 }
@@ -230,7 +227,7 @@ fn open_next_steps(dir: &Path) -> NextSteps {
         "  ifrit agent --dir node1 --open {path}                           run the first member\n  \
            ifrit agent --dir node2 --open {path} --seed-addr HOST:8301     run a second member on another host"
     );
-    let warning = "Anyone with this file can add any number of members, so there is no Byzantine fault tolerance.";
+    let warning = "Keep this file secret: anyone who has it can add any number of members, so there is no Byzantine fault tolerance.";
     NextSteps { commands, warning: warning.to_owned() }
 }
 

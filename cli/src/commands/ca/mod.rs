@@ -41,7 +41,7 @@ pub(crate) enum CaCommand {
     Revoke(revoke::RevokeArgs),
     /// Print or export the revocation list.
     Revocations(revoke::RevocationsArgs),
-    /// Change the CA key, the patience or the preset of a running cluster.
+    /// Change the CA key, the patience, the preset or the value rate of a running cluster.
     Rotate(rotate::RotateArgs),
 }
 

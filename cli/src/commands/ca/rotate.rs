@@ -1,4 +1,4 @@
-//! `ifrit ca rotate`: changes the CA's key, the patience or the preset.
+//! `ifrit ca rotate`: changes the CA's key, the patience, the preset or the value rate.
 
 use super::{
     admin::{Request, Response, call, unexpected},
@@ -23,15 +23,16 @@ use std::{path::PathBuf, time::Duration};
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  ifrit ca rotate --dir ca --overlap 7d        replace the CA's key
-  ifrit ca list --dir ca --previous-root       list members that have not renewed yet
-  ifrit ca rotate --dir ca --patience 1s       change the patience, and keep the key
-  ifrit ca rotate --dir ca --preset wan        prepare for a second region
+  ifrit ca rotate --dir ca --overlap 7d           replace the CA's key
+  ifrit ca list --dir ca --previous-root          list members that have not renewed yet
+  ifrit ca rotate --dir ca --patience 1s          change the patience, and keep the key
+  ifrit ca rotate --dir ca --preset wan           prepare for a second region
+  ifrit ca rotate --dir ca --values-rate 100000   let members change their values more often
 
 The cluster keeps its id and its members. Agents fetch the new root from `ifrit ca serve` within a minute \
 and forward it to their peers.
 
-With --patience or --preset alone, the key stays the same. Certificates and invites remain valid, and agents \
+Without --overlap, the key stays the same. Certificates and invites remain valid, and agents \
 apply the change without a restart. No other parameter can change.
 
 With --overlap, the CA creates a new root with a new key, signs it with the old key, and deletes the old key. That \
@@ -46,12 +47,17 @@ pub(crate) struct RotateArgs {
     /// clusters.
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) overlap: Option<Duration>,
-    /// Kind of network. Also resets the patience to the preset's default. [default: unchanged]
+    /// Kind of network. Also resets the patience and the value rate to the preset's defaults.
+    /// [default: unchanged]
     #[arg(long, value_enum)]
     pub(crate) preset: Option<Preset>,
     /// Maximum time a healthy member can pause without being reported down [default: unchanged]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) patience: Option<Duration>,
+    /// Value rate in bytes per second, from 2000 to 1000000. `ifrit plan` shows how often it lets a
+    /// member change its values, and the traffic that it allows. [default: unchanged]
+    #[arg(long, value_name = "BYTES")]
+    pub(crate) values_rate: Option<u32>,
     /// Cannot be changed. Accepted only so that attempts produce a helpful error.
     #[arg(long, hide = true, aliases = ["members", "byzantine", "epsilon", "lease"])]
     pub(crate) rings: Option<String>,
@@ -66,28 +72,33 @@ pub(crate) struct RotateArgs {
 pub(super) fn run(args: &RotateArgs, out: Out) -> anyhow::Result<()> {
     if !args.dir.join(DATABASE_FILE).exists() && args.dir.join(ROOT_FILE).exists() {
         return Err(bad_input(format!(
-            "{} contains the root of an open cluster: its key is not secret, so there is nothing to rotate",
+            "{} contains the root of an open cluster, whose key and parameters cannot change: create a new cluster",
             args.dir.display()
         )));
     }
     if args.rings.is_some() {
         return Err(bad_input(
-            "only --patience and --preset can change in a running cluster. Rings and lease determine what members accept from \
+            "only --patience, --preset and --values-rate can change in a running cluster. Rings and lease determine what members accept from \
              each other, so members with old and new values would disagree. Create a new cluster with `ifrit ca init`",
         ));
     }
 
-    let change = ParamsChange { preset: args.preset.map(Into::into), patience: args.patience };
+    let change = ParamsChange {
+        preset: args.preset.map(Into::into),
+        patience: args.patience,
+        values_rate: args.values_rate,
+    };
     if args.overlap.is_none() && change == ParamsChange::default() {
         return Err(bad_input(
-            "nothing to change: pass --overlap 30d to replace the CA's key, which cannot be undone, or --patience or \
-             --preset to change the timing",
+            "nothing to change: pass --overlap 30d to replace the CA's key, which cannot be undone, or --patience, \
+             --preset or --values-rate",
         ));
     }
 
     let to_ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let request = Request::Rotate { overlap_ms: args.overlap.map(to_ms), change };
-    let Response::Rotated { fingerprint, until_ms, patience_ms, list } = call(&args.dir, &request)?
+    let Response::Rotated { fingerprint, until_ms, patience_ms, values_rate, list } =
+        call(&args.dir, &request)?
     else {
         return unexpected();
     };
@@ -102,9 +113,11 @@ pub(super) fn run(args: &RotateArgs, out: Out) -> anyhow::Result<()> {
     let dir = args.dir.display();
     let next = next_step(args);
     let patience = paint(BOLD, format_ms(patience_ms.into()));
+    let rate = paint(BOLD, format!("{values_rate} B/s"));
+    let timing = format!("patience is {patience}, and its value rate is {rate}");
     let text = match until_ms {
         Some(until_ms) => format!(
-            "The cluster has a new root, {}, and a patience of {patience}.\n{}\n\
+            "The cluster has a new root, {}. Its {timing}.\n{}\n\
              Back up {dir} now: older backups contain the old key.\n{}",
             paint(BOLD, hex(&fingerprint)),
             describe_overlap(until_ms),
@@ -116,7 +129,7 @@ pub(super) fn run(args: &RotateArgs, out: Out) -> anyhow::Result<()> {
             )
         ),
         None => format!(
-            "The cluster's patience is now {patience}. The CA's key is unchanged; to replace it, use --overlap.\n{}",
+            "The cluster's {timing}.\nThe CA's key is unchanged; to replace it, use --overlap.\n{}",
             paint(DIM, next)
         ),
     };
@@ -125,6 +138,7 @@ pub(super) fn run(args: &RotateArgs, out: Out) -> anyhow::Result<()> {
         "fingerprint": hex(&fingerprint),
         "until_ms": until_ms,
         "patience_ms": patience_ms,
+        "values_rate": values_rate,
         "notified": args.notify.is_some(),
     });
     out.print(&json, text)

@@ -45,6 +45,7 @@ fn issuance_is_deterministic_and_accepted_by_core() {
 fn certificate_encoding_is_stable() {
     let mut spec = ClusterSpec::default();
     spec.epsilon_ppm = 1_000;
+    spec.values_rate = Some(2_000);
     let ca =
         Authority::create(signer(1), ClusterId([1; 32]), &spec, START, END).expect("valid spec");
     let key = signer(2).public_key();

@@ -12,7 +12,7 @@ use crate::{
     world::interceptor::{AdversaryCtx, Interceptor},
 };
 use core::time::Duration;
-use ifrit_core::{Lane, MemberId, VALUES_MAX, internals::VALUES_CHANGE};
+use ifrit_core::{Lane, MemberId, VALUES_MAX, internals::VALUES_CHANGE, params::Params};
 
 pub(super) const STRATEGY: Strategy = Strategy { name: "value-flooder", params: PARAMS, make };
 
@@ -26,7 +26,7 @@ fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
     Ok(Box::new(ValueFlooder {
         to: input.member(PARAMS, "to")?.ok_or("`to` is required")?,
         bytes: (input.number(PARAMS, "bytes")? as usize).min(VALUES_MAX / 2),
-        members: input.ids.len() as u64,
+        members: input.ids.len(),
         colluders: input.colluders.len(),
         rng: Rng(input.seed),
     }))
@@ -36,7 +36,7 @@ fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
 struct ValueFlooder {
     to: MemberId,
     bytes: usize,
-    members: u64,
+    members: usize,
     colluders: usize,
     rng: Rng,
 }
@@ -44,7 +44,7 @@ struct ValueFlooder {
 impl ValueFlooder {
     /// Returns the time in which the budget refills by the cost of one set.
     fn interval(&self, ctx: &AdversaryCtx<'_>) -> Duration {
-        let shares = (self.members * u64::from(ctx.params.byzantine_ppm) / 1_000_000).max(1);
+        let shares = Params::derive(ctx.params).value_shares(self.members);
         let cost = (VALUES_CHANGE + self.bytes) as u64;
         Duration::from_millis(1000 * cost * shares / u64::from(ctx.params.values_rate))
     }
