@@ -3,9 +3,13 @@
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::common::{Agent, Ca, Process, World, free_port, json_lines, wait_for};
+use serde_json::json;
 use std::{fs, path::Path, process::Command, sync::LazyLock};
 
 static GUIDE: LazyLock<String> = LazyLock::new(|| crate::common::document("guide/ca.md"));
+
+/// The name and roles of the member to which the procedures apply.
+const GRANT: &[&str] = &["--name", "web-1", "--role", "web,db"];
 
 /// Returns the title and the shell script of each procedure.
 fn procedures() -> impl Iterator<Item = (&'static str, &'static str)> {
@@ -35,7 +39,7 @@ impl Site {
     fn new(init: fn(&World, &str) -> Ca) -> (Self, Agent) {
         let world = World::new();
         let ca = init(&world, "ca").serve(&world);
-        let (peer, member) = (ca.admit(&world, "peer", &[]), ca.admit(&world, "member", &[]));
+        let (peer, member) = (ca.admit(&world, "peer", &[]), ca.admit(&world, "member", GRANT));
         peer.wait_for_live(&world, 2);
         (Self { peer, ca, world }, member)
     }
@@ -59,6 +63,8 @@ impl Site {
             .env("CA", &self.ca.dir)
             .env("DIR", self.world.path("member"))
             .env("IFRIT_LISTEN", format!("127.0.0.1:{}", free_port()))
+            .env("NAME", GRANT[1])
+            .env("ROLES", GRANT[3])
             .env("SETTINGS", settings)
             .envs(vars.iter().copied());
         Process::spawn(&self.world, "procedure", shell)
@@ -88,6 +94,12 @@ impl Site {
         self.peer.wait_for_state(&self.world, &member.id, "live");
     }
 
+    fn expect_name_and_roles(&self, member: &Agent) {
+        let rows = member.query(&self.world, "members", &[]);
+        let me = rows.iter().find(|row| row["me"] == true).unwrap();
+        assert_eq!((&me["name"], &me["roles"]), (&json!("web-1"), &json!(["db", "web"])));
+    }
+
     fn state_at_ca(&self, id: &str) -> Option<String> {
         let row = self.ca.list(&self.world).into_iter().find(|row| row["id"] == id)?;
         Some(row["state"].as_str().unwrap().to_owned())
@@ -115,7 +127,7 @@ fn member_is_restored_from_backup() {
 }
 
 #[test]
-fn r18_expired_or_damaged_member_enrols_again() {
+fn r18_expired_member_enrols_again() {
     let title = "Enrol an expired or damaged member again";
     let (mut site, member) = Site::new(Ca::with_short_certificates);
     site.ca.stop();
@@ -125,13 +137,25 @@ fn r18_expired_or_damaged_member_enrols_again() {
     site.world.agent("member", &[]).expect_retries("new invite");
     let member = site.start_agent(title, &[]);
     site.expect_live(&member);
-    assert_eq!(stop(member), id);
+    site.expect_name_and_roles(&member);
+    assert_eq!(member.id, id);
+}
+
+#[test]
+fn r18_damaged_member_enrols_again_within_the_grace_period() {
+    let (site, member) = Site::new(Ca::init);
+    let id = stop(member);
+    let title = "Enrol an expired or damaged member again";
+    site.spawn(title, &[]).expect_failure(2, &["already has the name", "revoke it first"]);
 
     fs::write(site.world.path("member/cert.pem"), "damaged").unwrap();
-    assert_eq!(stop(site.start_agent(title, &[])), id);
+    let member = site.ca.admit(&site.world, "member", &[]);
+    site.expect_name_and_roles(&member);
+    assert_eq!(stop(member), id);
 
+    // An invite without the name replaces a damaged key, which is kept as evidence.
     fs::write(site.world.path("member/key.pem"), "damaged key").unwrap();
-    let member = site.start_agent(title, &[]);
+    let member = site.ca.admit(&site.world, "member", &[]);
     assert_ne!(member.id, id);
     site.expect_live(&member);
     let mut files = fs::read_dir(&member.dir).unwrap().map(|entry| fs::read(entry.unwrap().path()));
@@ -148,6 +172,7 @@ fn r18_revoked_member_stops_and_returns_only_as_a_new_member() {
     let readmitted = site.start_agent("Readmit a revoked host", &[]);
     assert_ne!(readmitted.id, member.id);
     site.expect_live(&readmitted);
+    site.expect_name_and_roles(&readmitted);
     site.peer.wait_for_state(&site.world, &member.id, "revoked");
 }
 
@@ -229,7 +254,7 @@ fn r18_lost_revocation_is_repeated() {
 fn r18_timing_changes_and_key_is_replaced_while_a_member_is_offline() {
     let (site, member) = Site::new(Ca::init);
     let id = stop(member);
-    site.run("Change the patience or the preset", &[]);
+    site.run("Change the cluster's parameters", &[]);
     site.peer.wait_for_log("timing-changed");
     assert!(site.run("Replace the CA's key", &[]).contains(&id[..10]));
     site.peer.wait_for_log("root-rotated");
@@ -238,6 +263,7 @@ fn r18_timing_changes_and_key_is_replaced_while_a_member_is_offline() {
     member.wait_for_log("root-rotated");
     let config = site.world.ok(&["config", "show", "--effective", "--dir", member.dir()]);
     assert!(config.contains("wan") && config.contains("10.0 s"), "{config}");
+    assert!(config.contains("50000 B/s"), "{config}");
 }
 
 #[test]

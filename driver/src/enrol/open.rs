@@ -51,11 +51,12 @@ impl From<CertificateError> for OpenError {
 /// Creates an open cluster from `spec`, valid from ten minutes before `now`. Returns the root and
 /// its PEM encoding. The cluster stops working when the root expires, after ten years.
 ///
-/// One member creates the cluster and distributes its root certificate to the other members, which
-/// pass it to [`join_open_cluster`]. No secret or service is involved. **An open cluster offers no
-/// protection against Byzantine members:** a single machine can join as any number of members, and
-/// generate keys until it obtains the ring positions it wants. Use it among mutually trusting
-/// members, in tests, or to migrate from a library without admission control. See
+/// **The root certificate is the cluster's shared secret.** Store and distribute it like a private
+/// key. Each member passes it to [`join_open_cluster`], and needs no CA.
+///
+/// **An open cluster has none of the guarantees against attackers:** a single machine with the
+/// secret can join as any number of members, and generate keys until it obtains the ring positions
+/// it wants. Nobody can be revoked. Use it among mutually trusting members, or in tests. See
 /// [`ifrit_core::certificate::open_signer`] for the guarantees that remain.
 ///
 /// # Errors

@@ -561,7 +561,7 @@ pub(crate) fn previous_port(host: &Arc<dyn Host>, dir: &Path) -> Option<u16> {
 pub(crate) struct KnownAddresses {
     /// The detected addresses at which the member has been reached.
     pub(crate) proven: Vec<std::net::IpAddr>,
-    /// The addresses that peers have last used, in their advertised order.
+    /// The addresses that peers have last used.
     pub(crate) in_use: Vec<std::net::IpAddr>,
 }
 

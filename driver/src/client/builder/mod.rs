@@ -171,12 +171,12 @@ impl<R: Runtime> Builder<R> {
         self
     }
 
-    /// Joins an *open cluster*, which has no CA. Anyone who has the cluster's root certificate
-    /// `root` (PEM) can join it.
+    /// Joins an *open cluster*, which needs only a shared secret instead of a CA, but has **none of
+    /// the guarantees against attackers.**
     ///
-    /// An open cluster offers **no protection** against Byzantine members; see
-    /// [`create_open_cluster`](crate::enrol::create_open_cluster). With a [`Builder::data_dir`],
-    /// the member keeps its identity across restarts.
+    /// The secret is the cluster's root certificate `root` (PEM), from `ifrit ca init --open` or
+    /// [`create_open_cluster`](crate::enrol::create_open_cluster). Anyone who has it can add
+    /// members. With a [`Builder::data_dir`], the member keeps its identity across restarts.
     pub fn open_cluster(mut self, root: impl Into<Vec<u8>>) -> Self {
         self.source.join_method = Some(JoinMethod::Open(root.into()));
         self
