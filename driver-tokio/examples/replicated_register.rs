@@ -12,7 +12,8 @@
 //! every minute, as in memberlist's push/pull.
 //!
 //! The register holds up to 10,000 writes of 512 bytes, in memory, so a write lasts as long as any
-//! member that has it keeps running. A full register needs links of 40 kB/s.
+//! member that has it keeps running. The exchanges of a full register cost each member 200 kB/s.
+//! If concurrent writes exceed that size, members keep different keys.
 //!
 //! Every member may write every key, and an exchange trusts the peer's word about the authors. To
 //! do without that trust, store each write with a signature from [`Client::sign`].
@@ -47,9 +48,9 @@ const KEYS_MAX: usize = 10_000;
 const WRITE_MAX: usize = 512;
 
 const EXCHANGE_INTERVAL: Duration = Duration::from_secs(60);
-const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(300);
-/// The code with which a member refuses an exchange, because it lacks the state itself.
-const NOT_READY: u32 = 503;
+/// Time after which an exchange that makes no progress is abandoned.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 #[tokio::main]
 async fn main() -> Result<(), Error> {
@@ -83,28 +84,62 @@ async fn start<R: Runtime>(builder: Builder<R>) -> Result<(Client, Register), Er
     let me = builder.broadcast_history(true).handlers(register.handlers()).start().await?;
     me.joined().await?;
 
-    while !exchange_with_any(&me, &register, 0).await {
-        sleep(Duration::from_secs(1)).await;
-    }
+    fetch_state(&me, &register).await;
     register.state().is_ready = true;
 
     tokio::spawn(keep_exchanging(me.clone(), register.clone()));
     Ok((me, register))
 }
 
+/// Receives the whole state from a peer that is ready, unless no peer is.
+async fn fetch_state(me: &Client, register: &Register) {
+    // A peer that fails during the transfer still has the state, even if it is reported down.
+    let mut is_state_known = false;
+    loop {
+        let mut has_failed = false;
+        for peer in peers(me, 0) {
+            let fetch = async {
+                let (mut stream, is_ready) = push(me, register, peer).await?;
+                is_state_known |= is_ready;
+                register.receive(&mut stream).await?;
+                Ok::<_, Error>(is_ready)
+            };
+            match fetch.await {
+                Ok(true) => return,
+                Ok(false) => {}
+                Err(error) if is_another_program(&error) => {}
+                Err(error) => {
+                    eprintln!("failed to fetch the state from {peer}: {error}");
+                    has_failed = true;
+                }
+            }
+        }
+
+        if !has_failed && !is_state_known {
+            return;
+        }
+        sleep(RETRY_DELAY).await;
+    }
+}
+
+fn is_another_program(error: &Error) -> bool {
+    error.downcast_ref() == Some(&StreamError::Reset { code: Code::NoHandler })
+}
+
 /// Leaves the cluster, after handing over any writes that only this member has.
 async fn leave(me: &Client, register: &Register) -> Result<(), Error> {
-    let exchange = timeout(Duration::from_secs(20), exchange_with_any(me, register, 0));
-    let has_handed_over = exchange.await == Ok(true);
-    if !has_handed_over {
-        eprintln!("no peer has confirmed that it has all of this member's writes");
+    for peer in peers(me, 0) {
+        if push(me, register, peer).await.is_ok() {
+            return match me.leave().await {
+                // The peer has the writes whose broadcasts are unconfirmed.
+                Err(ShutdownError::Unfinished(_)) => Ok(()),
+                result => Ok(result?),
+            };
+        }
     }
 
-    match me.leave().await {
-        // The exchange has also delivered the writes whose broadcasts are unconfirmed.
-        Err(ShutdownError::Unfinished(_)) if has_handed_over => Ok(()),
-        result => Ok(result?),
-    }
+    eprintln!("no peer has taken over the state, so writes may be lost");
+    Ok(me.leave().await?)
 }
 
 /// Performs the writes (`KEY=VALUE`) and reads (`KEY`) on the standard input.
@@ -146,7 +181,13 @@ async fn keep_exchanging(me: Client, register: Register) {
     let exchange_forever = async {
         for turn in 1.. {
             sleep(EXCHANGE_INTERVAL).await;
-            exchange_with_any(&me, &register, turn).await;
+
+            for peer in peers(&me, turn) {
+                match exchange(&me, &register, peer).await {
+                    Ok(()) => break,
+                    Err(error) => eprintln!("failed to exchange the state with {peer}: {error}"),
+                }
+            }
         }
     };
     tokio::select! {
@@ -156,40 +197,31 @@ async fn keep_exchanging(me: Client, register: Register) {
     }
 }
 
-/// Tries the peers until one exchange succeeds, beginning with a different peer in each `turn`.
-/// Returns `false` if none has succeeded, although some peer may have the state.
-async fn exchange_with_any(me: &Client, register: &Register, turn: usize) -> bool {
-    // Each member has its own order of peers, which spreads the load.
+/// Returns the live peers, beginning with a different one for each member and each `turn`.
+fn peers(me: &Client, turn: usize) -> Vec<MemberId> {
     let mut peers = Vec::from_iter(me.snapshot().peers().map(|peer| peer.id));
     let first = (peers.partition_point(|peer| *peer < me.id()) + turn) % peers.len().max(1);
     peers.rotate_left(first);
-
-    let mut has_failed = false;
-    for peer in peers {
-        let error = match timeout(EXCHANGE_TIMEOUT, exchange(me, register, peer)).await {
-            Ok(Ok(())) => return true,
-            Ok(Err(error)) => error,
-            Err(elapsed) => elapsed.into(),
-        };
-
-        // A peer that is still starting, or that runs another program, has no state to offer.
-        let lacks_state = matches!(
-            error.downcast_ref(),
-            Some(StreamError::Reset { code: Code::Application(NOT_READY) | Code::NoHandler })
-        );
-        if !lacks_state {
-            eprintln!("failed to exchange the state with {peer}: {error}");
-            has_failed = true;
-        }
-    }
-    !has_failed
+    peers
 }
 
-/// Receives a peer's state, and sends this member's.
 async fn exchange(me: &Client, register: &Register, peer: MemberId) -> Result<(), Error> {
+    let (mut stream, _) = push(me, register, peer).await?;
+    register.receive(&mut stream).await
+}
+
+/// Sends this member's state, and waits until the peer has applied it. Returns the stream, on which
+/// the peer's state follows, and whether the peer is ready.
+async fn push(
+    me: &Client,
+    register: &Register,
+    peer: MemberId,
+) -> Result<(MessageStream, bool), Error> {
     let mut stream = me.open_stream(peer).await?;
-    register.receive(&mut stream).await?;
-    register.send(&mut stream).await
+    register.send(&mut stream).await?;
+
+    let reply = timeout(STALL_TIMEOUT, stream.recv()).await??.ok_or("the stream has ended")?;
+    Ok((stream, postcard::from_bytes(&reply)?))
 }
 
 /// One write to a key. Of two writes, the greater wins.
@@ -240,32 +272,29 @@ impl Register {
 
     /// Performs the peer's side of [`exchange`].
     async fn serve_exchange(self, mut stream: MessageStream) -> Result<(), Failure> {
-        if !self.state().is_ready {
-            return Err(Failure::new(NOT_READY, "this member is still starting"));
-        }
-
         let exchange = async {
-            self.send(&mut stream).await?;
-            self.receive(&mut stream).await
+            self.receive(&mut stream).await?;
+
+            let is_ready = self.state().is_ready;
+            stream.send(postcard::to_allocvec(&is_ready)?).await?;
+            self.send(&mut stream).await
         };
-        timeout(EXCHANGE_TIMEOUT, exchange)
-            .await?
-            .map_err(|error| Failure::new(500, error.to_string()))
+        exchange.await.map_err(|error| Failure::new(500, error.to_string()))
     }
 
     /// Sends one message per write, because the state does not fit into a single message.
     async fn send(&self, stream: &mut MessageStream) -> Result<(), Error> {
         let writes = Vec::from_iter(self.state().writes.values().cloned());
         for write in writes {
-            stream.send(postcard::to_allocvec(&*write)?).await?;
+            timeout(STALL_TIMEOUT, stream.send(postcard::to_allocvec(&*write)?)).await??;
         }
-        Ok(stream.finish().await?)
+        Ok(timeout(STALL_TIMEOUT, stream.finish()).await??)
     }
 
     async fn receive(&self, stream: &mut MessageStream) -> Result<(), Error> {
         // A write that does not fit must not keep the others from being applied.
         let mut result = Ok(());
-        while let Some(message) = stream.recv().await? {
+        while let Some(message) = timeout(STALL_TIMEOUT, stream.recv()).await?? {
             result = result.and(self.apply(postcard::from_bytes(&message)?));
         }
 
@@ -308,6 +337,17 @@ mod tests {
 
     fn start_members(net: &mut Simulation, count: usize) -> Members {
         net.start_with(count, &Default::default(), start)
+    }
+
+    fn start_full_register(net: &mut Simulation) -> Result<(), Error> {
+        let (founder, full) = start_members(net, 1).remove(0);
+        for number in 0..KEYS_MAX {
+            let (key, value) = (format!("{number:12}"), "v".repeat(WRITE_MAX - 12));
+            full.apply(Write { time: 1, author: founder.id(), key, value })?;
+        }
+
+        assert!(net.run(write(&founder, &full, "one more", "")).is_err());
+        Ok(())
     }
 
     fn values(members: &[(Client, Register)], key: &str) -> Vec<String> {
@@ -359,17 +399,50 @@ mod tests {
     }
 
     #[test]
+    fn member_that_leaves_during_a_partition_reports_its_unconfirmed_write() -> Result<(), Error> {
+        let mut net = Simulation::new(1);
+        let members = start_members(&mut net, 2);
+        let (last, away) = &members[1];
+
+        net.cut(&[1]);
+        net.run(write(last, away, "away", "y"))?;
+        net.run_for(Duration::from_secs(30));
+
+        assert!(net.run(leave(last, away)).is_err());
+        Ok(())
+    }
+
+    #[test]
+    fn newcomer_waits_for_a_peer_that_is_cut_off_during_the_transfer() -> Result<(), Error> {
+        let mut net = Simulation::new(1);
+        start_full_register(&mut net)?;
+        net.set_member_bandwidth(0, Some(1_000_000));
+
+        let newcomer = net.start(1, |builder| builder.start()).remove(0);
+        net.run(newcomer.joined())?;
+
+        let register = Register::default();
+        let mut fetch = Box::pin(fetch_state(&newcomer, &register));
+        let mut fetch_for = |net: &mut Simulation, seconds| {
+            net.run(async { timeout(Duration::from_secs(seconds), &mut fetch).await.is_ok() })
+        };
+        assert!(!fetch_for(&mut net, 1));
+        net.cut(&[0]);
+        assert!(!fetch_for(&mut net, 120));
+        net.heal();
+        assert!(fetch_for(&mut net, 60));
+
+        assert_eq!(register.state().writes.len(), KEYS_MAX);
+        Ok(())
+    }
+
+    #[test]
     fn newcomers_are_ready_only_with_a_full_register() -> Result<(), Error> {
         let mut net = Simulation::new(1);
-        let (founder, full) = start_members(&mut net, 1).remove(0);
-        for number in 0..KEYS_MAX {
-            let (key, value) = (format!("{number:12}"), "v".repeat(WRITE_MAX - 12));
-            full.apply(Write { time: 1, author: founder.id(), key, value })?;
-        }
-        assert!(net.run(write(&founder, &full, "one more", "")).is_err());
+        start_full_register(&mut net)?;
 
         // The newcomers also see each other, but must not take an empty register for the state.
-        net.set_member_bandwidth(0, Some(1_000_000));
+        net.set_member_bandwidth(0, Some(50_000));
         for (_, register) in start_members(&mut net, 3) {
             assert_eq!(register.state().writes.len(), KEYS_MAX);
         }
