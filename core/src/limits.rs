@@ -370,8 +370,9 @@ pub(crate) const VALUES_RATE_MAX: u32 = 1_000_000;
 pub(crate) const VALUES_SHARES_MIN: u64 = 5;
 /// Longest wait of a local change for the budget that is not reported as a problem (R29).
 pub(crate) const VALUES_DELAY_TOLERATED: Duration = Duration::from_secs(1);
-/// Time for which a longer wait remains a problem, so that periodic changes do not make it flap.
-pub(crate) const VALUES_DELAY_REPORTED: Duration = Duration::from_secs(20);
+/// Time for which a longer wait remains a problem, so that a burst every minute does not make it
+/// flap.
+pub const VALUES_DELAY_REPORTED: Duration = Duration::from_secs(70);
 /// Maximum size in bytes of a burst of value changes from one member (R29): two full sets, so that
 /// the first set after a restart is not delayed.
 pub const VALUES_BURST: u64 = 32 * 1024;

@@ -67,8 +67,8 @@ pub struct ClusterParams {
 /// A change to the parameters of a running cluster (R18). `None` keeps the current value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ParamsChange {
-    /// The new preset. If it differs from the current preset, the patience and the value rate
-    /// change to its defaults, unless they are given too.
+    /// The new preset. If it differs from the current preset, the patience changes to its default.
+    /// So does the value rate, if it was at the current preset's default.
     pub preset: Option<Preset>,
     /// The new patience.
     pub patience: Option<Duration>,
@@ -254,8 +254,10 @@ impl ClusterParams {
     pub fn with(mut self, change: ParamsChange) -> Result<Self, ParamsError> {
         let mut patience = self.patience();
         if let Some(preset) = change.preset.filter(|preset| *preset != self.preset) {
+            if self.values_rate == Timings::of(self.preset).values_rate {
+                self.values_rate = Timings::of(preset).values_rate;
+            }
             self.preset = preset;
-            self.values_rate = Timings::of(preset).values_rate;
             patience = default_patience(self.members, preset);
         }
 

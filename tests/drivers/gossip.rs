@@ -70,7 +70,10 @@ pub(crate) async fn gossip_reaches_neighbours_and_replies_return<D: Driver>() {
     let too_large = author.set_gossip(Some(vec![0; GOSSIP_MAX + 1].into())).await;
     assert_eq!(
         too_large,
-        Err(ClientError::TooLarge { what: "the bytes in the gossip content", limit: GOSSIP_MAX })
+        Err(ClientError::TooLarge {
+            what: "the size in bytes of the gossip content",
+            limit: GOSSIP_MAX
+        })
     );
     author
         .set_gossip(Some(vec![0; GOSSIP_MAX].into()))

@@ -36,7 +36,7 @@ pub(crate) async fn initial_values_are_published_at_start<D: Driver>() {
     let result =
         cluster.builder::<D>(3).values(|own| own.set("large", vec![0; VALUES_MAX])).start().await;
     assert!(
-        matches!(&result, Err(StartError::Config(error)) if error.to_string().contains("initial values: the bytes")),
+        matches!(&result, Err(StartError::Config(error)) if error.to_string().contains("initial values: the size")),
         "{result:?}"
     );
     drop(newcomer);
@@ -64,7 +64,7 @@ pub(crate) async fn values_propagate_and_are_removed_when_owner_leaves<D: Driver
     assert_eq!(
         too_large,
         Err(ClientError::TooLarge {
-            what: "the bytes in all of this member's keys and values",
+            what: "the size in bytes of all of this member's keys and values",
             limit: VALUES_MAX
         })
     );

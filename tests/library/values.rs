@@ -167,7 +167,7 @@ fn r29_raising_the_rate_ends_the_delays_and_lowering_it_restores_them() {
         assert!(late_changes(&mut net, 20) > 20 && is_delayed(&mut net, &members[0]));
 
         set_rate(&mut net, 100_000);
-        assert_eq!(late_changes(&mut net, 25), 0);
+        assert_eq!(late_changes(&mut net, 75), 0);
         assert!(!is_delayed(&mut net, &members[0]));
 
         set_rate(&mut net, 2_000);
@@ -185,7 +185,7 @@ fn r26_longest_key_arrives_and_errors_say_what_is_too_large() {
     let longest = "k".repeat(VALUE_KEY_MAX);
     set(&longest, 1).expect("key is within the limit");
     let error = set(&format!("{longest}k"), 1).expect_err("key is too long");
-    assert_eq!(error, "the bytes in a value's key would exceed the limit of 255");
+    assert_eq!(error, "the size in bytes of a value's key would exceed the limit of 255");
     let error = set("large", VALUES_MAX).expect_err("value is too large");
     assert!(error.contains("all of this member's keys and values"), "{error}");
 

@@ -1,8 +1,8 @@
-//! Open clusters, which anyone can join and which provide no guarantees.
+//! Open clusters, whose root certificate is a shared secret, and which provide no guarantees.
 //!
-//! The root's private key is not secret: it is derived from the cluster id in the root certificate.
-//! Anyone who has the root can therefore issue certificates and detect that the cluster is open. A
-//! single machine can run any number of members, and can grind keys to choose its ring positions.
+//! The root's private key is derived from the cluster id in the root certificate. Anyone who has
+//! the root can therefore issue certificates and detect that the cluster is open. A single machine
+//! can run any number of members, and can grind keys to choose its ring positions.
 //!
 //! The contents of a certificate must be fully determined by its key. Otherwise an attacker could
 //! issue a certificate for another member's key that expires tomorrow and supersedes that member's

@@ -116,7 +116,10 @@ impl Messages {
     /// Checks whether a message of `len` bytes can be accepted for sending.
     pub(crate) fn admit(&self, to: Recipient, len: usize, out: &Outbox) -> Result<(), Refused> {
         if len > MESSAGE_MAX {
-            return Err(Refused::TooLarge { what: "the bytes in a message", limit: MESSAGE_MAX });
+            return Err(Refused::TooLarge {
+                what: "the size in bytes of a message",
+                limit: MESSAGE_MAX,
+            });
         }
 
         // A message to a member that is gone fails at once, so it needs no capacity.

@@ -78,7 +78,7 @@ impl Protocol {
     fn admit_command(&self, command: &Command, now: Now) -> Result<(), Refused> {
         match command {
             Command::SetTags(tags) if tags.len() > TAGS_MAX => Err(Refused::TooLarge {
-                what: "the bytes in all of this member's tags",
+                what: "the size in bytes of all of this member's tags",
                 limit: TAGS_MAX,
             }),
             Command::SetAddrs(addrs) if addrs.len() > ADDRS_MAX => Err(Refused::TooLarge {

@@ -306,7 +306,7 @@ impl View<'_> {
         self.0.values.delay(&self.0.membership, self.0.now.mono)
     }
 
-    /// Returns `true` if, within the last 20 s, a change of the local member's values has had to
+    /// Returns `true` if, within the last 70 s, a change of the local member's values has had to
     /// wait for more than a second for the budget (R29).
     pub fn has_delayed_values(&self) -> bool {
         self.0.values.is_delayed(self.0.now.mono)

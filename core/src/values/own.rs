@@ -50,7 +50,7 @@ impl LocalValues {
     pub(super) fn check(&self, changes: &[SetValue]) -> Result<(), Refused> {
         if changes.iter().any(|change| change.key.len() > VALUE_KEY_MAX) {
             return Err(Refused::TooLarge {
-                what: "the bytes in a value's key",
+                what: "the size in bytes of a value's key",
                 limit: VALUE_KEY_MAX,
             });
         }
@@ -74,7 +74,7 @@ impl LocalValues {
         let withdrawable = pairs.values().filter(|value| value.is_withdrawable).count();
         if size > VALUES_MAX {
             Err(Refused::TooLarge {
-                what: "the bytes in all of this member's keys and values",
+                what: "the size in bytes of all of this member's keys and values",
                 limit: VALUES_MAX,
             })
         } else if withdrawable > VALUES_WITHDRAWABLE_MAX {
@@ -256,7 +256,7 @@ mod tests {
     fn r26_oversized_change_is_rejected_up_front() {
         let mut own = LocalValues::default();
         let too_large = Err(Refused::TooLarge {
-            what: "the bytes in all of this member's keys and values",
+            what: "the size in bytes of all of this member's keys and values",
             limit: VALUES_MAX,
         });
         let half = VALUES_MAX / 2;
@@ -267,8 +267,10 @@ mod tests {
         assert_eq!(own.check(&[change("a", Some(half + 99), None)]), Ok(()));
 
         let long = "k".repeat(VALUE_KEY_MAX + 1);
-        let too_long =
-            Err(Refused::TooLarge { what: "the bytes in a value's key", limit: VALUE_KEY_MAX });
+        let too_long = Err(Refused::TooLarge {
+            what: "the size in bytes of a value's key",
+            limit: VALUE_KEY_MAX,
+        });
         assert_eq!(own.check(&[change(&long, None, None)]), too_long);
 
         let claim = |n| SetValue { is_withdrawable: true, ..change(&"k".repeat(n), Some(0), None) };

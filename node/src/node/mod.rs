@@ -634,7 +634,10 @@ impl Node {
         if self.app.set_gossip(content) {
             Ok(())
         } else {
-            Err(Refused::TooLarge { what: "the bytes in the gossip content", limit: GOSSIP_MAX })
+            Err(Refused::TooLarge {
+                what: "the size in bytes of the gossip content",
+                limit: GOSSIP_MAX,
+            })
         }
     }
 

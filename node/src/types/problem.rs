@@ -137,7 +137,7 @@ pub enum Problem {
     /// A change of this member's values has had to wait for more than a second, because the member
     /// has used up its share of the cluster's value rate.
     ///
-    /// Ends 20 s after the last such wait.
+    /// Ends 70 s after the last such wait.
     ValuesDelayed,
     /// Most of this member's requests on a topic have timed out or been cancelled for ten seconds.
     ///

@@ -272,6 +272,20 @@ fn r18_timing_change_keeps_certificates_and_blocks_no_rotation() {
 }
 
 #[test]
+fn r18_value_rate_follows_the_preset_unless_it_was_chosen() {
+    let (_dir, ca) = temp_ca();
+    let rate_after = |preset, values_rate| {
+        let change = ParamsChange { preset: Some(preset), values_rate, patience: None };
+        ca.change_params(change, NOW).expect("timing is valid");
+        ca.root().params.values_rate
+    };
+
+    assert_eq!(rate_after(Preset::Wan, None), 5_000);
+    assert_eq!(rate_after(Preset::Wan, Some(2_000)), 2_000);
+    assert_eq!(rate_after(Preset::Lan, None), 2_000);
+}
+
+#[test]
 fn r18_revocations_are_unlimited_and_survive_a_rotation() {
     let (_dir, ca) = temp_ca();
     let id = |n: usize| MemberId(ifrit_core::crypto::hash(b"", &[&n.to_be_bytes()]));

@@ -156,7 +156,8 @@ fn print_created(root: &Root, args: &InitArgs, out: Out) -> anyhow::Result<()> {
 /// Checks the parameters of an existing cluster, except those that `ifrit ca rotate` changes.
 fn keep(root: &Root, spec: &ClusterSpec, out: Out) -> anyhow::Result<()> {
     let id = root.params.id;
-    if !ClusterParams::new(id, spec).is_ok_and(|wanted| wanted.can_replace(&root.params)) {
+    let wanted = ClusterParams::new(id, spec).map_err(|error| bad_input(error.to_string()))?;
+    if !wanted.can_replace(&root.params) {
         return Err(bad_input(format!(
             "the CA exists, but has other parameters for its size, rings or lease: {:?}",
             root.params

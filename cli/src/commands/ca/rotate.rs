@@ -47,8 +47,8 @@ pub(crate) struct RotateArgs {
     /// clusters.
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) overlap: Option<Duration>,
-    /// Kind of network. Also resets the patience and the value rate to the preset's defaults.
-    /// [default: unchanged]
+    /// Kind of network. Also resets the patience to the preset's default. The value rate follows
+    /// the preset unless you have chosen your own. [default: unchanged]
     #[arg(long, value_enum)]
     pub(crate) preset: Option<Preset>,
     /// Maximum time a healthy member can pause without being reported down [default: unchanged]
