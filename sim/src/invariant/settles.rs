@@ -6,7 +6,7 @@
 //! - Each member sees exactly the running members as live.
 //! - No member is slowed down or has drained itself, and every problem that has opened since the
 //!   first stress has closed. Timeouts may be reported for as long as the scenario overloads their
-//!   topic.
+//!   topic, and delayed values for as long as it publishes values.
 //!
 //! This applies to up to 100 members. A link that is not [wide
 //! enough](crate::world::snapshot::settling::LinkRule) is a lasting stress.
@@ -19,7 +19,7 @@ use crate::world::{
     snapshot::{MemberFacts, WorldSnapshot},
 };
 use core::time::Duration;
-use ifrit_core::Mono;
+use ifrit_core::{Mono, internals::VALUES_DELAY_REPORTED};
 use ifrit_node::{Problem, ProblemKind};
 use std::collections::BTreeSet;
 
@@ -151,12 +151,13 @@ impl Settles {
     }
 }
 
-/// Returns `true` for a report of timeouts during or just after a load whose own figures allow its
-/// requests to time out.
+/// Returns `true` for a report of delayed values, or of timeouts, during or just after a load that
+/// can cause it.
 fn is_due_to_load(snapshot: &WorldSnapshot<'_>, member: usize, problem: &Problem) -> bool {
     let (topic, is_outgoing) = match problem {
         Problem::OutgoingTimeouts { topic } => (topic, true),
         Problem::IncomingTimeouts { topic } => (topic, false),
+        Problem::ValuesDelayed => return has_published_recently(snapshot, member),
         _ => return false,
     };
 
@@ -173,6 +174,12 @@ fn is_due_to_load(snapshot: &WorldSnapshot<'_>, member: usize, problem: &Problem
             && (load.cancel_after.is_some()
                 || may_wait_in_vain(snapshot, flow, to, (*began + load.span).min(now)))
     })
+}
+
+/// Returns `true` if a value that the scenario has published may still be reported as delayed.
+fn has_published_recently(snapshot: &WorldSnapshot<'_>, member: usize) -> bool {
+    let reported = snapshot.values_delay_max() + VALUES_DELAY_REPORTED;
+    snapshot.truth.facts[member].published.is_some_and(|last| snapshot.now() <= last.at + reported)
 }
 
 /// Returns `true` if a member is absent on a transport without packets, on which looking for it
