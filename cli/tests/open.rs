@@ -59,6 +59,16 @@ fn only_the_owner_can_read_the_secret_or_a_members_copy() {
 }
 
 #[test]
+fn secret_in_place_of_its_path_is_not_printed() {
+    let world = World::new();
+    let secret = fs::read_to_string(cluster(&world)).unwrap();
+
+    let dir = world.path("node");
+    let output = world.run(&["agent", "--dir", dir.to_str().unwrap(), &format!("--open={secret}")]);
+    assert!(output.stderr.contains("not its contents") && !output.stderr.contains("BEGIN"));
+}
+
+#[test]
 fn invalid_open_cluster_root_is_reported() {
     let world = World::new();
     let root = cluster(&world);

@@ -65,7 +65,7 @@ pub(crate) struct AgentSettings {
     /// Directory from `ifrit ca issue`, such as a mounted Secret, to copy if --dir has no identity
     #[arg(long, value_name = "DIR", help_heading = "Identity")]
     pub(crate) identity: Option<PathBuf>,
-    /// Root certificate of a cluster without a CA, used instead of an invite
+    /// Shared secret of a cluster without a CA, used instead of an invite
     ///
     /// Created by `ifrit ca init --open`. Anyone who has it can add any number of members, so such
     /// a cluster has no Byzantine fault tolerance.
@@ -434,9 +434,13 @@ impl AgentSettings {
 
     /// Returns the root certificate of the open cluster, if one is configured.
     pub(crate) fn open_root(&self) -> anyhow::Result<Option<Vec<u8>>> {
-        let read =
-            |file: &PathBuf| read_trusted(file).map_err(|error| unreadable(file.display(), &error));
-        self.open.as_ref().map(read).transpose()
+        let Some(file) = &self.open else { return Ok(None) };
+
+        // The usual error would print the secret.
+        if file.to_string_lossy().contains("-----BEGIN") {
+            return Err(bad_input("--open takes the path of root.pem, not its contents"));
+        }
+        read_trusted(file).map(Some).map_err(|error| unreadable(file.display(), &error))
     }
 
     pub(crate) fn is_enrolled(&self) -> bool {

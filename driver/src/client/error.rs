@@ -47,7 +47,9 @@ pub enum JoinError {
     )]
     Expired,
     /// The CA has revoked the member.
-    #[error("the CA has revoked this member: enrol again with a new directory and a new invite")]
+    #[error(
+        "the CA has revoked this member: enrol again with a new directory and a new invite that repeats its name and roles"
+    )]
     Revoked,
     /// The member has stopped.
     #[error(transparent)]

@@ -171,7 +171,7 @@ pub(super) enum Reason {
     /// The certificate cannot be renewed, because its grace period has ended or the CA does not
     /// know it.
     #[error(
-        "the certificate cannot be renewed (its grace period has ended, or this CA does not know it): start again with a new invite"
+        "the certificate cannot be renewed (its grace period has ended, or this CA does not know it): start again with a new invite that repeats the member's name and roles"
     )]
     NotRenewable,
     /// The certificate cannot be renewed, and the CA has refused the invite too, with this error.
@@ -181,7 +181,9 @@ pub(super) enum Reason {
     #[error("the CA is currently unable to issue certificates: check its log")]
     Unavailable,
     /// The CA has revoked this member.
-    #[error("the CA has revoked this member: enrol again with a new directory and a new invite")]
+    #[error(
+        "the CA has revoked this member: enrol again with a new directory and a new invite that repeats its name and roles"
+    )]
     Revoked,
     /// The token's file cannot be read.
     #[error("failed to read the token from {}: {cause}.", path.display())]

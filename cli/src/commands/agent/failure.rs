@@ -50,7 +50,7 @@ pub(super) fn transient_message(error: &StartError) -> String {
             )
         }
         StartError::Identity(IdentityError::Expired { ago, .. }) => format!(
-            "this member's certificate expired {} ago; if the clock is correct, set --ca to the CA's address, or start with a new invite",
+            "this member's certificate expired {} ago; if the clock is correct, set --ca to the CA's address, or start with a new invite (after the grace period, it must repeat the name and roles)",
             format_duration(*ago)
         ),
         StartError::Enrol(cause) if cause.kind() == EnrolErrorKind::Expired => {

@@ -306,7 +306,7 @@ async fn stop(
         StopReason::Revoked => {
             client.stop().await.ok();
             Err(bad_input(
-                "the CA has revoked this member: to rejoin, use a new directory, with a new invite or as a new workload",
+                "the CA has revoked this member: to rejoin, use a new directory, as a new workload or with a new invite that repeats its name and roles",
             ))
         }
         StopReason::ForeignToken => {
