@@ -44,10 +44,10 @@ fn r18_root_can_be_rotated_without_downtime() {
     let patience = ["ca", "rotate", "--dir", &ca.dir, "--patience", "1ms"];
     world.run(&patience).expect_code(2).expect_stderr(&["the patience must be between"]);
     let rings = ["ca", "rotate", "--dir", &ca.dir, "--rings", "31"];
-    world
-        .run(&rings)
-        .expect_code(2)
-        .expect_stderr(&["only --patience and --preset can change", "ifrit ca init"]);
+    world.run(&rings).expect_code(2).expect_stderr(&[
+        "only --patience, --preset and --values-rate can change",
+        "ifrit ca init",
+    ]);
     // Agents renew in the first half of the overlap period. The second half leaves time for the
     // rest of the test on a busy machine.
     let output = world.ok(&[
