@@ -280,11 +280,9 @@ impl Requests {
             let Offer { want, advertised, .. } = offer;
 
             if let Some(pending) = self.pending.get_mut(&key) {
-                // This peer listed an unknown member in a sync. While it is a fallback, a join does
-                // not count that sync as complete, so the peer that was asked first cannot hide the
-                // member (R9).
-                if want.certificate && advertised.is_none() && pending.from != peer {
-                    pending.fallbacks.insert(peer, None);
+                // Another peer was asked while this offer was waiting, and may withhold the records.
+                if pending.from != peer {
+                    pending.fallbacks.insert(peer, advertised);
                 }
                 continue;
             }
@@ -499,6 +497,40 @@ mod tests {
         requests.poll(&mut requester, late);
         assert!(requests.on_response(&7u64.to_be_bytes(), &id(correct), requester, late));
         assert!(requests.is_idle(&id(correct)));
+    }
+
+    #[test]
+    fn r7_no_peer_cancels_an_offer_that_waits_for_capacity() {
+        let members = world(&cluster(RINGS));
+        let mut out = Outbox::default();
+        let mut rng = RngSeed([0; 32]).rng();
+        let [correct, attacker] = [1, 2].map(id);
+        out.link_up(correct);
+        out.link_up(attacker);
+
+        // The correct peer's last offer has to wait, so the attacker is asked for that member.
+        let mut requests = Requests::default();
+        let offered = 100..=100 + u64::from(ASKED_MAX);
+        let last = *offered.end();
+        for member in offered.clone() {
+            requests.add(correct, offer(member, true), &members);
+        }
+        requests.add(attacker, offer(last, true), &members);
+        requests.flush(&members, &mut out, Mono(0));
+
+        let mut respond = |requests: &mut Requests, member: u64, peer| {
+            let requester = Requester { members: &members, out: &mut out, rng: &mut rng };
+            let is_expected = requests.on_response(&member.to_be_bytes(), peer, requester, Mono(0));
+            requests.flush(&members, &mut out, Mono(0));
+            is_expected
+        };
+        for member in offered.filter(|member| *member != last) {
+            assert!(respond(&mut requests, member, &correct));
+        }
+
+        // The attacker's response lacks the records.
+        assert!(respond(&mut requests, last, &attacker));
+        assert!(respond(&mut requests, last, &correct), "the correct peer should be asked");
     }
 
     #[test]
