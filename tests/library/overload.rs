@@ -386,6 +386,32 @@ fn occasional_impatient_call_gets_no_requests_of_a_pool_shed() {
 }
 
 #[test]
+fn occasional_hanging_call_gets_no_requests_of_a_pool_shed() {
+    let (mut net, members) = cluster(2, 20, || {
+        let handlers = Handlers::new().on_request(|_, body| async move {
+            sleep(if body == "hang" { TIMEOUT * 2 } else { MILLISECOND * 98 }).await;
+            Ok("")
+        });
+        handlers.concurrency(4)
+    });
+    let request = |body| members[0].request(members[1].id(), body).timeout(TIMEOUT);
+
+    // The workers wait for about a quarter of their timeout.
+    let workers = join_all((0..24).map(async |_| {
+        for _ in 0..40 {
+            request("").await.expect("the handler is not overloaded");
+        }
+    }));
+    let hanging = async {
+        for _ in 0..3 {
+            sleep(SECOND * 4).await;
+            request("hang").await.expect_err("the call times out");
+        }
+    };
+    net.run(join(workers, hanging));
+}
+
+#[test]
 fn large_uploads_keep_their_throughput_after_the_recipient_has_run_out_of_memory() {
     const SIZE: usize = 1024 * 1024;
 

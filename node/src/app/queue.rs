@@ -12,7 +12,7 @@
 //!
 //! A wait was in vain if the entry is shed, times out or is cancelled, although it was no faster
 //! than its peer's latest success. An entry that is merely less patient than the others says
-//! nothing about the queue.
+//! nothing about the queue. Neither does one that hangs, while later ones complete.
 //!
 //! For example, a handler completes 50 requests a second, and gets 100 with a timeout of 1 s. After
 //! 1.75 s, the first request has waited for 875 ms and is shed. For the next 7 s, half of the
@@ -110,6 +110,8 @@ struct History {
     standing_until: Mono,
     /// The wait of the latest completed entry.
     waited: Duration,
+    /// The time at which this entry was admitted.
+    admitted: Mono,
     /// The time that this entry has taken in all.
     latency: Duration,
 }
@@ -249,16 +251,18 @@ impl<K: Ord + Clone, T: Ord + Copy> Queues<K, T> {
 
         let age = now.since(entered);
         let history = queue.histories.entry(peer).or_default();
-        let (waited, usual_age) = match state {
+        let (waited, blames_wait) = match state {
             State::Waiting { until } => {
                 queue.waiting.remove(&peer, id);
                 self.deadlines.remove(&(until, id));
-                (age, history.waited)
+                (age, age >= history.waited)
             }
             State::Admitted { waited, blocks_others } => {
                 queue.blocking.remove(&peer, if blocks_others { cost } else { 0 });
                 queue.held.remove(&peer, cost);
-                (waited, history.latency)
+
+                let is_overtaken = history.admitted > entered + waited;
+                (waited, age >= history.latency && !is_overtaken)
             }
         };
 
@@ -269,7 +273,8 @@ impl<K: Ord + Clone, T: Ord + Copy> Queues<K, T> {
 
         if exit == Exit::Done {
             (history.waited, history.latency) = (waited, age);
-        } else if age >= usual_age && history.standing_until <= now {
+            history.admitted = entered + waited;
+        } else if blames_wait && history.standing_until <= now {
             history.standing_until = now + waited * QUEUE_STANDING_FACTOR;
         }
         self.on_changed(&key);
