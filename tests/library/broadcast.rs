@@ -4,7 +4,10 @@ use futures_util::future::try_join_all;
 use ifrit_core::{MemberId, view::State};
 use ifrit_driver::{Builder, Client, Handlers};
 use ifrit_node::{Broadcast, NodeEvent};
-use ifrit_sim::{Setup, World, app::Simulation};
+use ifrit_sim::{
+    Setup, World,
+    app::{Capacity, Simulation},
+};
 use std::{
     collections::BTreeMap,
     sync::{
@@ -298,4 +301,46 @@ fn old_topics_do_not_displace_unsent_broadcasts() {
 #[test]
 fn old_topics_do_not_displace_a_burst_before_it_is_forwarded() {
     check_burst_beside_old_topics(12, 30, |net| net.set_delay(SECOND / 20, SECOND / 20));
+}
+
+/// The backlog fills the uplink, so every response is late. If the receivers then ask every member
+/// of the site, the copies alone keep the uplink full.
+#[test]
+fn broadcasts_from_an_edge_site_catch_up_after_an_outage() {
+    const EDGE: [usize; 4] = [8, 9, 10, 11];
+
+    let mut net = Simulation::builder(1).cluster(|spec| spec.members = 50).build();
+    net.set_delay(SECOND / 20, SECOND / 20);
+    net.set_loss(0.005);
+    net.add_site(&EDGE, Some(Capacity { rate: 64_000, queue: SECOND * 2 }), None);
+
+    let members = net.start_with(12, &Default::default(), |builder| async {
+        let received = Arc::new(AtomicU64::new(0));
+        let counter = received.clone();
+        let handlers = Handlers::new().on_broadcast(move |_, broadcast| {
+            assert!(matches!(broadcast, Broadcast::Message { .. }), "{broadcast:?}");
+            counter.fetch_add(1, Relaxed);
+            async {}
+        });
+        builder.handlers(handlers).start().await.map(|me| (me, received))
+    });
+    net.run_for(SECOND * 30);
+
+    // Broadcasts for one second. Returns the most broadcasts that an outside member lacks.
+    let broadcast = |net: &mut Simulation| {
+        let sequence = net.run(members[EDGE[0]].0.broadcast(vec![0; 3000])).expect("member runs");
+        net.run_for(SECOND);
+        let outside = members[..EDGE[0]].iter();
+        outside.map(|(_, received)| sequence + 1 - received.load(Relaxed)).max()
+    };
+
+    for _ in 0..2 {
+        net.cut(&EDGE);
+        assert_eq!((0..20).map(|_| broadcast(&mut net)).last(), Some(Some(20)));
+
+        net.heal();
+        let seconds = (0..180).position(|_| broadcast(&mut net) == Some(0));
+        println!("the outside members have caught up after {seconds:?} s");
+        assert!(seconds.is_some(), "the backlog does not shrink");
+    }
 }

@@ -450,10 +450,12 @@ impl Client {
     /// The call waits if this member would exceed the rate that peers accept, which is 1 MiB/s. It
     /// also waits if this member would send faster than its fastest neighbour receives. Both limits
     /// cover all topics together, but each topic may queue 16 KiB despite the backlog of others.
-    /// Each broadcast is uploaded to several neighbours, so the uplink needs several times the rate
-    /// of the broadcasts.
     ///
-    /// A receiver that cannot keep up gets [`Broadcast::Missed`], and does not delay other members.
+    /// **Neither limit protects a slow link elsewhere in the cluster.** A broadcast can cross a
+    /// shared link once for every member on its far side. If that fills the link, all other traffic
+    /// on it is delayed, and the members behind it can be reported down.
+    ///
+    /// A receiver that cannot keep up gets [`Broadcast::Missed`], and does not slow the author.
     /// If no neighbour fetches a backlog for the detection bound (23 s by default), the call stops
     /// waiting for it.
     ///

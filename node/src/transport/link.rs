@@ -318,6 +318,10 @@ impl Link {
         self.conn.min_rtt()
     }
 
+    pub(super) fn round_trip(&self) -> Duration {
+        self.conn.rtt()
+    }
+
     pub(super) fn congestion_window(&self) -> u64 {
         self.conn.congestion_state().window()
     }

@@ -249,6 +249,11 @@ impl<'a> FlowControl<'a> {
     pub(crate) fn min_round_trip(&mut self) -> Option<Duration> {
         self.connections.by_key(self.link).map(|link| link.min_round_trip())
     }
+
+    /// Returns the link's smoothed round trip, which includes the time spent in queues.
+    pub(crate) fn round_trip(&mut self) -> Option<Duration> {
+        self.connections.by_key(self.link).map(|link| link.round_trip())
+    }
 }
 
 /// Lets queued writes use space in the send window that was freed without a packet from the peer.

@@ -312,6 +312,9 @@ impl Disseminator {
             }
         };
         io.counters.broadcast_bytes_in += read as u64;
+        if let Some(round_trip) = io.transport.flow_control(key.link).round_trip() {
+            self.broadcasts.set_round_trip(&from, round_trip);
+        }
 
         let mut checks = 0;
         while let Some(stream) = self.stream(&from, key) {

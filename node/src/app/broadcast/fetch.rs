@@ -93,6 +93,8 @@ pub(super) struct Fetch {
     /// Verified broadcasts that have not been delivered, with the latest time at which each can
     /// have been sent.
     pub(super) buffered: BTreeMap<u64, (Stamp, BroadcastMessage)>,
+    /// Time of the last delivery, or else of the request that has ended a pause.
+    pub(super) progressed_at: Mono,
     /// Time at which a gap became the only obstacle to delivering the buffered broadcasts.
     pub(super) blocked_since: Option<Mono>,
     /// Whether all neighbours have been asked about a gap at the start of the series.
@@ -118,6 +120,10 @@ impl Fetch {
     /// Returns `true` if a neighbour offers a broadcast before `first`.
     pub(super) fn is_offered_before(&self, first: u64) -> bool {
         self.offers.values().any(|offer| offer.range.start < first)
+    }
+
+    pub(super) fn has_request(&self) -> bool {
+        self.offers.values().any(|offer| offer.request.is_some())
     }
 
     /// Returns the start and the deadline of the lowest request that has not failed.

@@ -17,7 +17,7 @@
 //! same mechanism: a member announces all series to a new neighbour.
 //!
 //! Each receiver independently rate-limits each author with a token bucket. Broadcasts over the
-//! limit are fetched later, and do not delay other authors.
+//! limit are fetched later, and do not count against other authors.
 //!
 //! # Fan-out
 //!
@@ -37,6 +37,9 @@
 //! eighth of the gossip time, the request is sent to another peer. A peer that sends invalid data
 //! is temporarily ignored. Neither fault can block a broadcast, because only verified broadcasts
 //! count as received (R22).
+//!
+//! Behind a full link, correct peers fall behind too. A peer whose own link is slow is therefore
+//! asked for a second copy only once deliveries have stopped.
 //!
 //! # Gaps
 //!
@@ -428,6 +431,12 @@ impl BroadcastState {
                 self.plan(now, series_id, validator);
             }
             BroadcastFrame::Body(age, bytes) => self.on_body(now, from, age, &bytes, validator),
+        }
+    }
+
+    pub(crate) fn set_round_trip(&mut self, id: &MemberId, round_trip: Duration) {
+        if let Some(peer) = self.peers.get_mut(id) {
+            peer.round_trip = round_trip;
         }
     }
 

@@ -72,6 +72,8 @@ pub(super) struct PeerState {
     overflowed: bool,
     /// The series in which the peer is ahead of the local member.
     offers: BTreeSet<SeriesId>,
+    /// The link's round trip when the peer's latest frame arrived.
+    pub(super) round_trip: Duration,
     /// Number of requests that have timed out since the peer's last response.
     pub(super) faults: u32,
     /// Number of requests sent solely to check for equivocation.

@@ -28,9 +28,13 @@ use super::{
 };
 use crate::limits::*;
 use ifrit_core::{MemberId, Mono, records::SeriesId};
+use std::time::Duration;
 
 /// Timeout for a gap that a trusted neighbour offers to fill, in gossip times.
 const OFFERED_GAP_TIMEOUT: u32 = 4;
+/// Time without a delivery after which a neighbour behind a slow link is asked too, in multiples of
+/// its link's delay. Behind a full queue, a response can need two retransmissions.
+const SLOW_LINK_PATIENCE: u32 = 4;
 
 /// A request that could be sent. The lowest candidate wins, so the order of the fields matters.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -146,6 +150,7 @@ impl BroadcastState {
         if next > first {
             // Any remaining gap is a different one, and gets a full wait of its own.
             fetch.blocked_since = None;
+            fetch.progressed_at = now;
             self.announce(series_id, fetch, validator);
         }
         Some(next)
@@ -237,15 +242,18 @@ impl BroadcastState {
 
         // Several requests may go out: the best candidate need not start lowest, and a request to a
         // neighbour that failed its last one does not hold back the others.
-        while let Some(Candidate { start, end, peer, .. }) = self.best_candidate(fetch, next) {
+        while let Some(Candidate { start, end, peer, .. }) = self.best_candidate(now, fetch, next) {
             let quota = self.store.quota(now, series_id.author);
             if !quota.has(1, AUTHOR_LIMIT, now) {
                 return Some(quota.ready_at(1, AUTHOR_LIMIT));
             }
 
+            if !fetch.has_request() {
+                fetch.progressed_at = now;
+            }
             for (id, offer) in &mut fetch.offers {
                 if *id == peer {
-                    offer.request = Some((Transfer::new(start..end), now + self.gossip_time / 8));
+                    offer.request = Some((Transfer::new(start..end), now + self.response_time()));
                     offer.passed_over_at = None;
                 } else if offer.range.end > end && offer.request.is_none() {
                     offer.passed_over_at.get_or_insert(now);
@@ -256,13 +264,30 @@ impl BroadcastState {
             self.active.insert(peer);
         }
 
-        fetch.lowest_pending().map(|(_, deadline)| deadline)
+        let overdue_at = fetch.lowest_pending().map(|(_, deadline)| deadline);
+        let peers = fetch.offers.keys().filter_map(|id| self.peers.get(id));
+        let deferred = peers.filter_map(|peer| self.deferred_until(now, fetch, peer));
+        deferred.chain(overdue_at).min()
+    }
+
+    /// Returns the time in which a neighbour must begin to respond to a request.
+    fn response_time(&self) -> Duration {
+        self.gossip_time / 8
+    }
+
+    /// Returns the time until which a neighbour behind a slow link gets no second request for the
+    /// same broadcasts. The first request is probably late for the same reason, and more copies
+    /// would keep the link full. A gap has its own timeout, and cannot wait.
+    fn deferred_until(&self, now: Mono, fetch: &Fetch, peer: &PeerState) -> Option<Mono> {
+        let lateness = peer.round_trip.saturating_sub(self.response_time());
+        let until = fetch.progressed_at + lateness * SLOW_LINK_PATIENCE;
+        (now < until && fetch.buffered.is_empty() && fetch.has_request()).then_some(until)
     }
 
     /// Selects a request that starts below all pending ones. Prefers an offer that was passed over,
     /// then the lowest broadcasts, then the neighbour with the fewest faults, and then the oldest
     /// offer.
-    fn best_candidate(&self, fetch: &Fetch, next: u64) -> Option<Candidate> {
+    fn best_candidate(&self, now: Mono, fetch: &Fetch, next: u64) -> Option<Candidate> {
         let has_capacity = self.buffered_bytes < BROADCAST_WAITING_BYTES;
         let pending = fetch.lowest_pending();
 
@@ -273,7 +298,8 @@ impl BroadcastState {
             let is_lower = pending.is_none_or(|(start, _)| wanted.start < start);
             // A full buffer must not block the broadcasts that would allow it to drain.
             let fits = has_capacity || fetch.is_lowest(wanted.start);
-            if wanted.is_empty() || !is_lower || !fits {
+            let is_deferred = self.deferred_until(now, fetch, peer).is_some();
+            if wanted.is_empty() || !is_lower || !fits || is_deferred {
                 return None;
             }
 
