@@ -58,9 +58,10 @@
 //!
 //! # Time and its cost
 //! Virtual time jumps from one packet or timer to the next. An idle member costs about 0.2 ms of
-//! CPU time per virtual second, or about 1 ms if it runs tasks of your own. While all members are
-//! crashed or stopped, even days of virtual time cost almost no CPU time. If the test or another
-//! member spawns or wakes a member's task, that task runs within a millisecond of virtual time.
+//! CPU time per virtual second, or about 1 ms if it runs tasks of your own. Fifty members that each
+//! change a value every second run at about real time. While all members are crashed or stopped,
+//! even days of virtual time cost almost no CPU time. If the test or another member spawns or wakes
+//! a member's task, that task runs within a millisecond of virtual time.
 //!
 //! tokio does not expose the deadline of its next timer. The simulator therefore polls each member
 //! that runs tasks of your own, including handlers. It polls every millisecond at first, and every
@@ -93,6 +94,7 @@ use crate::{
     world::{
         Crypto, Latency, Pki, Setup, Stack, World,
         client::{Service, Shared, TICK, advance, panics, paused_runtime},
+        net::{Impairment, PathEffect, PathFault, Paths},
     },
 };
 use ifrit_core::{Mono, certificate::Grant};
@@ -448,6 +450,16 @@ impl Simulation {
     pub fn set_member_delay(&mut self, member: usize, delay: Duration) {
         self.enrol(member + 1);
         self.world.net.conditions.member_delay[member] = delay;
+    }
+
+    /// Adds a one-way delay, and a loss rate from 0 to 1, to all packets between two groups of
+    /// members, for the rest of the simulation. The members need not have started yet.
+    pub fn impair_paths(&mut self, first: &[usize], second: &[usize], delay: Duration, loss: f64) {
+        let [first, second] = [first, second].map(|group| group.iter().copied().collect());
+        let effect = PathEffect::Steady(Impairment { loss: loss.clamp(0.0, 1.0), delay });
+
+        let fault = PathFault { paths: Paths::Between(first, second), effect };
+        self.world.net.conditions.add_path_fault(fault);
     }
 
     /// Limits the bytes per second that a member can send, or lifts the limit. Its uplink queues

@@ -200,6 +200,11 @@ impl Conditions {
         self.path_faults.set(faults, self.rng, now);
     }
 
+    /// Adds a path fault without bursts, which lasts until the faults are replaced.
+    pub(crate) fn add_path_fault(&mut self, fault: PathFault) {
+        self.path_faults.add(fault);
+    }
+
     /// Begins and ends the bursts of loss that are due by `now`.
     pub(in crate::world) fn advance(&mut self, now: Mono) {
         self.path_faults.advance(self.rng, now);

@@ -137,6 +137,12 @@ impl PathFaults {
         }
     }
 
+    /// Adds a fault without bursts.
+    pub(super) fn add(&mut self, fault: PathFault) {
+        let id = self.faults.last_key_value().map_or(0, |(last, _)| last + 1);
+        self.faults.insert(id, Arc::new(fault));
+    }
+
     /// Begins and ends the bursts that are due by `now`.
     pub(super) fn advance(&mut self, rng: CounterRng, now: Mono) {
         while let Some(&(at, chain, nth)) = self.changes.first()
