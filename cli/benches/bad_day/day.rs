@@ -3,7 +3,7 @@
 use crate::{
     cache::SETTLING_TIME,
     client::{CAPACITY, Client, READS_PER_SECOND},
-    deployment::{Barrier, CERTIFICATE_LIFETIME, Deployment, MEMBERS, THIRD_SITE},
+    deployment::{Barrier, CERTIFICATE_LIFETIME, Deployment, EDGE_SITE, MEMBERS},
     history::{History, Kind, Phase},
     judge::{RECOVERY, SELF_DRAIN},
     member::Input,
@@ -68,7 +68,7 @@ impl<D: Deployment> Day<D> {
     }
 
     fn start(&mut self) {
-        for member in 0..THIRD_SITE.start {
+        for member in 0..EDGE_SITE.start {
             self.client.deployment.start(member);
             self.expect("a founder serves", START_TIMEOUT, |client| client.is_serving(member));
         }
@@ -79,17 +79,17 @@ impl<D: Deployment> Day<D> {
 
     fn scale_out(&mut self) {
         self.client.deployment.set_barrier(Barrier::Firewall);
-        for member in THIRD_SITE {
+        for member in EDGE_SITE {
             self.client.deployment.start(member);
         }
 
-        let any_serves = |client: &Client<D>| THIRD_SITE.clone().any(|it| client.is_serving(it));
+        let any_serves = |client: &Client<D>| EDGE_SITE.clone().any(|it| client.is_serving(it));
         if self.client.run_until(Duration::from_secs(30), any_serves) {
             self.client.history.failed_steps.push("a newcomer is ready behind the firewall".into());
         }
 
         self.client.deployment.set_barrier(Barrier::None);
-        let all_serve = |client: &Client<D>| THIRD_SITE.clone().all(|it| client.is_serving(it));
+        let all_serve = |client: &Client<D>| EDGE_SITE.clone().all(|it| client.is_serving(it));
         self.expect("all newcomers serve", RECOVERY, all_serve);
     }
 

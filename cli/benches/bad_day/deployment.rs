@@ -7,7 +7,7 @@ pub(crate) const MEMBERS: usize = 12;
 /// Members per site.
 pub(crate) const SITE: usize = 4;
 /// The site that is added by the scale-out, and later cut off by the partition.
-pub(crate) const THIRD_SITE: Range<usize> = 2 * SITE..MEMBERS;
+pub(crate) const EDGE_SITE: Range<usize> = 2 * SITE..MEMBERS;
 
 /// Round trip between two sites.
 pub(crate) const ROUND_TRIP: Duration = Duration::from_millis(40);

@@ -6,7 +6,7 @@
 
 use crate::{
     client::CAPACITY,
-    deployment::THIRD_SITE,
+    deployment::EDGE_SITE,
     history::{Call, History, Kind, Outcome, Phase},
 };
 use ifrit::Event;
@@ -61,7 +61,7 @@ fn aftermath(phase: &Phase) -> Range<Duration> {
 fn separates(kind: Kind, a: usize, b: usize) -> bool {
     match kind {
         Kind::LossyHost(host) | Kind::Crash(host) => a == host || b == host,
-        Kind::Partition => THIRD_SITE.contains(&a) != THIRD_SITE.contains(&b),
+        Kind::Partition => EDGE_SITE.contains(&a) != EDGE_SITE.contains(&b),
         _ => false,
     }
 }

@@ -5,7 +5,7 @@
 
 use crate::{
     cache::{Cache, Error},
-    deployment::{Barrier, CERTIFICATE_LIFETIME, Deployment, LEASE, MEMBERS, THIRD_SITE},
+    deployment::{Barrier, CERTIFICATE_LIFETIME, Deployment, EDGE_SITE, LEASE, MEMBERS},
     hosts::{Faults, HUB},
     member::{self, Input, Output, QUEUE},
     site::Site,
@@ -97,15 +97,15 @@ impl Deployment for Real {
 
     fn set_barrier(&mut self, barrier: Barrier) {
         for host in 0..MEMBERS {
-            let is_inside = THIRD_SITE.contains(&host);
+            let is_inside = EDGE_SITE.contains(&host);
             let is_cut =
-                |other: &usize| barrier != Barrier::None && THIRD_SITE.contains(other) != is_inside;
+                |other: &usize| barrier != Barrier::None && EDGE_SITE.contains(other) != is_inside;
             let drop_from = (0..MEMBERS).filter(is_cut).collect();
             self.site.lab.set(host, &Faults { drop_from, ..Faults::default() });
         }
 
         let ca = if barrier == Barrier::Partition { "drop" } else { "accept" };
-        for host in THIRD_SITE {
+        for host in EDGE_SITE {
             self.site.lab.filter(host, &format!("ip saddr {HUB} {ca}"));
         }
     }

@@ -3,7 +3,7 @@
 use crate::{
     cache::{Cache, Error},
     deployment::{
-        Barrier, CERTIFICATE_LIFETIME, Deployment, LEASE, MEMBERS, ROUND_TRIP, THIRD_SITE, UPLINK,
+        Barrier, CERTIFICATE_LIFETIME, Deployment, EDGE_SITE, LEASE, MEMBERS, ROUND_TRIP, UPLINK,
     },
     member::{self, Input, Output, QUEUE},
 };
@@ -80,8 +80,8 @@ impl Deployment for Simulated {
     }
 
     fn set_barrier(&mut self, barrier: Barrier) {
-        let inside = Vec::from_iter(THIRD_SITE);
-        let outside = Vec::from_iter(0..THIRD_SITE.start);
+        let inside = Vec::from_iter(EDGE_SITE);
+        let outside = Vec::from_iter(0..EDGE_SITE.start);
 
         match barrier {
             Barrier::None => self.net.heal(),
