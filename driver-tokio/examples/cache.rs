@@ -28,7 +28,7 @@ use std::{
     collections::BTreeMap,
     pin::pin,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -36,6 +36,7 @@ use std::{
 use tokio::{
     io::{AsyncBufReadExt, BufReader, stdin},
     signal::unix::{SignalKind, signal},
+    sync::Mutex,
     time::{Instant, sleep, timeout},
 };
 
@@ -164,7 +165,9 @@ impl Cache {
         self.me.set_draining(true).await?;
 
         // If all members leave, there is nobody to hand the entries to.
-        while !self.shard.entries().is_empty() && self.me.snapshot().peers().next().is_some() {
+        while !self.shard.entries.lock().await.is_empty()
+            && self.me.snapshot().peers().next().is_some()
+        {
             sleep(RETRY_DELAY).await;
         }
         Ok(self.me.leave().await?)
@@ -196,7 +199,7 @@ impl Cache {
     /// Sends each other owner one batch of its entries. Returns `true` if any has moved.
     async fn rebalance(&self, snapshot: &Snapshot) -> Result<bool, Error> {
         let mut batches = BTreeMap::<MemberId, String>::new();
-        for (key, entry) in self.shard.entries().iter() {
+        for (key, entry) in self.shard.entries.lock().await.iter() {
             let Some(owner) = snapshot.owner(key).filter(|owner| owner.id != self.me.id()) else {
                 continue;
             };
@@ -210,7 +213,7 @@ impl Cache {
         for (owner, batch) in batches {
             // After a failure, the entries stay here for the next attempt.
             if self.me.topic("move")?.request(owner, batch.clone()).await.is_ok() {
-                self.shard.remove(&batch);
+                self.shard.remove(&batch).await;
                 has_moved = true;
             }
         }
@@ -246,7 +249,7 @@ impl Entry {
 /// The entries that this member stores. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Shard {
-    entries: Arc<Mutex<BTreeMap<String, Entry>>>,
+    pub(crate) entries: Arc<Mutex<BTreeMap<String, Entry>>>,
     /// Whether all entries have had time to move since the last change of membership.
     is_settled: Arc<AtomicBool>,
 }
@@ -267,16 +270,16 @@ impl Shard {
         }
 
         let Some((_, value)) = text.split_once('=') else { return self.read(&me, key).await };
-        let previous = self.entries().get(key).map_or(0, |entry| entry.version);
+        let previous = self.entries.lock().await.get(key).map_or(0, |entry| entry.version);
         let version = me.diagnostics().now().wall.as_unix_millis().max(previous.saturating_add(1));
-        self.insert(key, Entry { version, value: value.to_owned() })?;
+        self.insert(key, Entry { version, value: value.to_owned() }).await?;
         Ok("stored".to_owned())
     }
 
     /// Returns a key's value. If the key has just changed its owner, its entry may still be
     /// elsewhere.
     async fn read(&self, me: &Client, key: &str) -> Result<String, Failure> {
-        let mut found = self.entries().get(key).cloned();
+        let mut found = self.entries.lock().await.get(key).cloned();
         if found.is_none() {
             let holders = self.possible_holders(&me.snapshot(), key);
             let mut replies =
@@ -291,7 +294,7 @@ impl Shard {
         }
 
         // The entry may have arrived or moved on meanwhile.
-        let found = found.max(self.entries().get(key).cloned());
+        let found = found.max(self.entries.lock().await.get(key).cloned());
         match found {
             Some(entry) => Ok(entry.value),
             None if me.snapshot().owns(key) => Err(Failure::new(NOT_FOUND, "not in the cache")),
@@ -313,7 +316,7 @@ impl Shard {
 
     async fn on_peek(self, key: Bytes) -> Result<String, Failure> {
         let key = std::str::from_utf8(&key)?;
-        Ok(self.entries().get(key).map(|entry| entry.encode(key)).unwrap_or_default())
+        Ok(self.entries.lock().await.get(key).map(|entry| entry.encode(key)).unwrap_or_default())
     }
 
     /// Takes over a batch of entries. A draining member refuses them, because it may be about to
@@ -324,13 +327,13 @@ impl Shard {
         }
 
         for (key, entry) in std::str::from_utf8(&body)?.split('\n').filter_map(Entry::decode) {
-            self.insert(key, entry)?;
+            self.insert(key, entry).await?;
         }
         Ok("moved")
     }
 
-    fn insert(&self, key: &str, entry: Entry) -> Result<(), Failure> {
-        let mut entries = self.entries();
+    async fn insert(&self, key: &str, entry: Entry) -> Result<(), Failure> {
+        let mut entries = self.entries.lock().await;
         if entries.len() >= ENTRIES_MAX && !entries.contains_key(key) {
             return Err(Failure::new(507, "this member's shard is full"));
         }
@@ -345,17 +348,13 @@ impl Shard {
     }
 
     /// Removes the entries of a batch that has moved, unless they have been written since.
-    fn remove(&self, batch: &str) {
-        let mut entries = self.entries();
+    async fn remove(&self, batch: &str) {
+        let mut entries = self.entries.lock().await;
         for (key, entry) in batch.split('\n').filter_map(Entry::decode) {
             if entries.get(key) == Some(&entry) {
                 entries.remove(key);
             }
         }
-    }
-
-    pub(crate) fn entries(&self) -> MutexGuard<'_, BTreeMap<String, Entry>> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -395,7 +394,7 @@ mod tests {
         let traffic = async move {
             for key in 0..200 {
                 writer.request(&format!("{key}=new")).await.unwrap();
-                written.lock().unwrap()[key] = "new".to_owned();
+                written.lock().await[key] = "new".to_owned();
                 assert!(
                     writer
                         .request(&(key + 500).to_string())
@@ -422,7 +421,7 @@ mod tests {
         let replies = net.run(join_all(
             (0..1000).map(async |key| client.request(&key.to_string()).await.unwrap()),
         ));
-        for (reply, value) in replies.iter().zip(expected.lock().unwrap().iter()) {
+        for (reply, value) in replies.iter().zip(expected.blocking_lock().iter()) {
             assert!(reply.starts_with(value), "{reply}");
         }
     }

@@ -4,7 +4,7 @@
 //! never repeats a call, and never slows down.
 
 use crate::{
-    deployment::{Deployment, MEMBERS, UPLINK},
+    deployment::{Deployment, EDGE_UPLINK, MEMBERS, SITE},
     history::{Call, History, Outcome},
     member::{Input, Output},
 };
@@ -12,10 +12,12 @@ use ifrit_core::{Rng, RngSeed};
 use std::{collections::BTreeSet, time::Duration};
 
 const VALUE_BYTES: usize = 4096;
-/// Calls per second that the uplinks could carry without any overhead. One call in twelve is served
-/// by its gateway.
+/// Values per second that the edge site's uplink could carry without any overhead.
+pub(crate) const UPLINK_VALUES: u32 = EDGE_UPLINK.rate as u32 / VALUE_BYTES as u32;
+/// Calls per second that fill the uplink. Gateway and owner are random, and the value leaves the
+/// edge site if only its sender is there.
 pub(crate) const CAPACITY: u32 =
-    (UPLINK as usize * MEMBERS * MEMBERS / (MEMBERS - 1) / VALUE_BYTES) as u32;
+    UPLINK_VALUES * (MEMBERS * MEMBERS) as u32 / (SITE * (MEMBERS - SITE)) as u32;
 
 const WRITES_PER_SECOND: u32 = 10;
 pub(crate) const READS_PER_SECOND: u32 = 30;
@@ -175,6 +177,7 @@ impl<D: Deployment> Client<D> {
                 self.finish(number, Outcome::new(response, &expected));
             }
             Output::Event(event) => self.history.events.push((self.now(), member, *event)),
+            Output::Sent(bytes) => self.history.sent.push((self.now(), bytes)),
             Output::Left(result) => {
                 self.left.insert(member);
                 if let Err(error) = result {

@@ -5,22 +5,27 @@ use crate::{
     client::{CAPACITY, Client, READS_PER_SECOND},
     deployment::{Barrier, CERTIFICATE_LIFETIME, Deployment, EDGE_SITE, MEMBERS},
     history::{History, Kind, Phase},
-    judge::{RECOVERY, SELF_DRAIN},
+    judge::{RECOVERY, SELF_DRAIN, calm},
     member::Input,
 };
 use ifrit::{Event, Problem};
 use std::time::Duration;
 
-/// Time after each phase. It exceeds [`RECOVERY`], so that the judge sees each fault's effects end.
-pub(crate) const CALM: Duration = Duration::from_secs(15);
 /// Time for which a first start may take, on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 const LOSSY: usize = 5;
+const STALLED: usize = 2;
 const LIAR: usize = 6;
 const CRASHED: usize = 1;
 /// The lossy host's loss rate in each direction, so that 84 % of its round trips fail.
 const LOSS: f64 = 0.6;
+/// Time for which a fault lasts after it must have been detected.
+const DETECTED: Duration = Duration::from_secs(15);
+/// The stall outlasts the calls' timeout.
+const STALL: Duration = Duration::from_secs(15);
+/// The outage is long enough for the sites to report each other down.
+const OUTAGE: Duration = Duration::from_secs(8);
 
 pub(crate) struct Day<D> {
     client: Client<D>,
@@ -38,13 +43,17 @@ impl<D: Deployment> Day<D> {
         // Without the hand-over, the damage is done by now.
         if hands_over {
             day.phase(Kind::LossyHost(LOSSY), Self::lossy_host);
+            day.phase(Kind::Stall(STALLED), Self::stall);
             day.phase(Kind::Overload, Self::overload);
+            day.phase(Kind::UplinkOutage, |day| day.cut_off_edge(OUTAGE));
             day.phase(Kind::Liar, Self::liar);
             day.phase(Kind::CaOutage, Self::ca_outage);
             // The crash would hide an earlier loss from its shard.
             day.phase(Kind::ReadBack, Self::read_back);
             day.phase(Kind::Crash(CRASHED), |day| day.client.kill(CRASHED));
-            day.phase(Kind::Partition, Self::partition);
+            day.phase(Kind::Partition, |day| {
+                day.cut_off_edge(day.client.history.detection_bound + DETECTED)
+            });
         }
 
         day.phase(Kind::ReadBack, Self::read_back);
@@ -57,7 +66,7 @@ impl<D: Deployment> Day<D> {
 
         run(self);
         self.client.history.phases.push(Phase { kind, period: start..self.client.now() });
-        self.client.run_for(CALM);
+        self.client.run_for(calm(kind));
     }
 
     /// Waits for a condition, and records a failed step unless it holds within `limit`.
@@ -74,7 +83,7 @@ impl<D: Deployment> Day<D> {
         }
 
         self.client.set_load(READS_PER_SECOND);
-        self.client.run_for(CALM);
+        self.client.run_for(RECOVERY);
     }
 
     fn scale_out(&mut self) {
@@ -109,7 +118,7 @@ impl<D: Deployment> Day<D> {
     }
 
     fn lossy_host(&mut self) {
-        let end = self.client.now() + SELF_DRAIN + CALM;
+        let end = self.client.now() + SELF_DRAIN + DETECTED;
 
         self.client.deployment.set_loss(LOSSY, LOSS);
         self.expect("the lossy host drains", SELF_DRAIN, |client| !client.is_serving(LOSSY));
@@ -118,11 +127,16 @@ impl<D: Deployment> Day<D> {
         self.client.deployment.set_loss(LOSSY, 0.0);
     }
 
-    fn overload(&mut self) {
+    fn stall(&mut self) {
         if !self.client.is_serving(LOSSY) {
             self.client.history.failed_steps.push("the lossy host has not resumed serving".into());
         }
 
+        self.client.deployment.send(STALLED, Input::Stall(STALL));
+        self.client.run_for(STALL);
+    }
+
+    fn overload(&mut self) {
         self.client.set_load(2 * CAPACITY);
         self.client.run_for(Duration::from_secs(60));
         self.client.set_load(READS_PER_SECOND);
@@ -148,9 +162,9 @@ impl<D: Deployment> Day<D> {
         self.client.deployment.set_ca_running(true);
     }
 
-    fn partition(&mut self) {
+    fn cut_off_edge(&mut self, duration: Duration) {
         self.client.deployment.set_barrier(Barrier::Partition);
-        self.client.run_for(self.client.history.detection_bound + CALM);
+        self.client.run_for(duration);
         self.client.deployment.set_barrier(Barrier::None);
     }
 

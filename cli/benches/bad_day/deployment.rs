@@ -1,26 +1,39 @@
 //! The deployment in which the day takes place, whether real or simulated.
 
 use crate::member::{Input, Output};
+use ifrit_sim::app::Capacity;
 use std::{ops::Range, time::Duration};
 
 pub(crate) const MEMBERS: usize = 12;
 /// Members per site.
 pub(crate) const SITE: usize = 4;
-/// The site that is added by the scale-out, and later cut off by the partition.
+/// The site that is added by the scale-out, and later cut off. Its members share one uplink.
 pub(crate) const EDGE_SITE: Range<usize> = 2 * SITE..MEMBERS;
 
-/// Round trip between two sites.
-pub(crate) const ROUND_TRIP: Duration = Duration::from_millis(40);
-/// Each host's uplink, in bytes per second. It is narrow so that two cores can overload twelve
-/// hosts.
-pub(crate) const UPLINK: u64 = 125_000;
+/// The path between the other two sites.
+pub(crate) const BACKBONE: Path = Path { round_trip: Duration::from_millis(40), loss: 0.0 };
+/// The path between the edge site and any other.
+pub(crate) const EDGE_PATH: Path = Path { round_trip: Duration::from_millis(100), loss: 0.005 };
+/// Four times what the preset `lan` needs for this site. No other link is limited.
+pub(crate) const EDGE_UPLINK: Capacity = Capacity { rate: 250_000, queue: Duration::from_secs(2) };
 
 /// Members renew their certificates every 60 to 80 s.
 pub(crate) const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(120);
 /// The longest lease that permits [`CERTIFICATE_LIFETIME`].
 pub(crate) const LEASE: Duration = Duration::from_secs(480);
 
-/// What separates the third site from the rest.
+pub(crate) struct Path {
+    pub(crate) round_trip: Duration,
+    /// The loss rate in each direction.
+    pub(crate) loss: f64,
+}
+
+/// Returns `true` if packets from one member to the other pass through the edge site's uplink.
+pub(crate) fn uses_uplink(from: usize, to: usize) -> bool {
+    EDGE_SITE.contains(&from) && !EDGE_SITE.contains(&to)
+}
+
+/// What separates the edge site from the rest.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Barrier {
     None,

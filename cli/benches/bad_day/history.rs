@@ -11,6 +11,8 @@ pub(crate) struct History {
     pub(crate) calls: Vec<Call>,
     /// Each event, with its time and the member that reported it.
     pub(crate) events: Vec<(Duration, usize, Event)>,
+    /// Each member's own traffic in each second: the time of the report, and the bytes.
+    pub(crate) sent: Vec<(Duration, u64)>,
     pub(crate) phases: Vec<Phase>,
     pub(crate) ids: BTreeMap<usize, MemberId>,
     /// The longest time that this cluster may take to report an unreachable member down.
@@ -92,7 +94,11 @@ pub(crate) enum Kind {
     ScaleOut,
     RollingRestart,
     LossyHost(usize),
+    /// A member's handlers wait for a lock.
+    Stall(usize),
     Overload,
+    /// The edge site's uplink fails briefly.
+    UplinkOutage,
     Liar,
     CaOutage,
     /// The client reads every acknowledged write.
@@ -107,7 +113,9 @@ impl Kind {
             Self::ScaleOut => "scale-out",
             Self::RollingRestart => "rolling restart",
             Self::LossyHost(_) => "lossy host",
+            Self::Stall(_) => "stall",
             Self::Overload => "overload",
+            Self::UplinkOutage => "uplink outage",
             Self::Liar => "liar",
             Self::CaOutage => "CA outage",
             Self::ReadBack => "read-back",

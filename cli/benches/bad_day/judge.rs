@@ -2,18 +2,26 @@
 //!
 //! Every call must succeed, and no running member may be reported down, unless a fault explains it.
 //! A fault explains nothing that begins more than [`RECOVERY`] after its end, except that a crashed
-//! member's entries stay lost.
+//! member's entries stay lost. After each phase, traffic and latency must return to their [`Level`]
+//! after the scale-out.
 
 use crate::{
-    client::CAPACITY,
-    deployment::EDGE_SITE,
-    history::{Call, History, Kind, Outcome, Phase},
+    client::UPLINK_VALUES,
+    deployment::uses_uplink,
+    history::{Call, History, Kind, Outcome, Phase, latencies, percentile},
 };
 use ifrit::Event;
 use std::{ops::Range, time::Duration};
 
 /// The recovery guarantee of docs/guide/limits.md.
 pub(crate) const RECOVERY: Duration = Duration::from_secs(10);
+/// The time in which the cluster settles after a slow link has been saturated.
+const SETTLING: Duration = Duration::from_secs(60);
+/// Traffic may always settle at twice this many bytes per second, as in the guarantee of settling.
+/// It varies with the renewals that fall into a window.
+const IDLE_TRAFFIC: u64 = 500;
+/// The time over which a [`Level`] is measured.
+const WINDOW: Duration = Duration::from_secs(10);
 /// The time in which the lossy host must drain. R38 allows this long for its check alone.
 pub(crate) const SELF_DRAIN: Duration = Duration::from_secs(28);
 /// The end of the overload, in which the calls that are not shed must keep succeeding.
@@ -36,11 +44,20 @@ pub(crate) fn judge(history: &History) -> Vec<String> {
         }
     }
 
+    let earlier = Level::after(&history.phases[0], history);
     for phase in &history.phases {
-        let shortfall = shortfall(phase, history);
-        violations.extend(shortfall.map(|it| format!("{}: {it}", phase.kind.name())));
+        let faults = [shortfall(phase, history), Level::after(phase, history).excess(&earlier)];
+        violations.extend(faults.iter().flatten().map(|it| format!("{}: {it}", phase.kind.name())));
     }
     violations
+}
+
+/// Returns the time that must pass after a phase, before the next one begins.
+pub(crate) fn calm(kind: Kind) -> Duration {
+    match kind {
+        Kind::ScaleOut | Kind::Overload | Kind::UplinkOutage | Kind::Partition => SETTLING + WINDOW,
+        _ => RECOVERY + WINDOW,
+    }
 }
 
 /// Returns the unsuccessful calls that no fault explains.
@@ -61,9 +78,13 @@ fn aftermath(phase: &Phase) -> Range<Duration> {
 fn separates(kind: Kind, a: usize, b: usize) -> bool {
     match kind {
         Kind::LossyHost(host) | Kind::Crash(host) => a == host || b == host,
-        Kind::Partition => EDGE_SITE.contains(&a) != EDGE_SITE.contains(&b),
+        Kind::UplinkOutage | Kind::Partition => crosses_uplink(a, b),
         _ => false,
     }
+}
+
+fn crosses_uplink(a: usize, b: usize) -> bool {
+    uses_uplink(a, b) || uses_uplink(b, a)
 }
 
 /// Returns `true` if the documents allow a call's outcome as an effect of `phase`.
@@ -93,7 +114,8 @@ fn explains(phase: &Phase, call: &Call, history: &History) -> bool {
             needs_faulty_path(call) || overlaps(call) && needs_faulty_path(write)
         }
 
-        (_, Kind::Overload) => overlaps(call),
+        (_, Kind::Stall(member)) => overlaps(call) && owner == member,
+        (_, Kind::Overload) => overlaps(call) && crosses_uplink(call.gateway, owner),
 
         // Calls go to the new owners as soon as the fault has been detected.
         (_, Kind::LossyHost(_)) => {
@@ -116,17 +138,60 @@ fn shortfall(phase: &Phase, history: &History) -> Option<String> {
     match phase.kind {
         Kind::Overload => {
             let Rates { succeeded, shed, failed } = Rates::at_end_of(phase, history);
-            let is_graceful = succeeded >= CAPACITY * 3 / 4 && shed > failed;
+            let is_graceful = succeeded >= UPLINK_VALUES * 3 / 4 && shed > failed;
             (!is_graceful).then(|| {
                 format!("per second, {succeeded} calls succeed, {shed} are shed, and {failed} fail")
             })
         }
         Kind::Liar => lacks("an accusation", |event| matches!(event, Event::Accused { .. })),
-        Kind::Crash(_) | Kind::Partition => {
+        Kind::Stall(_) => {
+            let calls = history.calls_started_in(&phase.period);
+            let has_failed = calls.iter().any(|call| call.outcome != Outcome::Succeeded);
+            (!has_failed).then(|| "no call has timed out".to_owned())
+        }
+        Kind::Crash(_) | Kind::UplinkOutage | Kind::Partition => {
             lacks("a member down", |event| matches!(event, Event::Down { .. }))
         }
         // The day itself waits for the effects of the other phases.
         _ => None,
+    }
+}
+
+/// What the cluster is like under the steady load, in the last [`WINDOW`] before the next phase.
+pub(crate) struct Level {
+    /// The members' own traffic, in bytes per member and second.
+    pub(crate) traffic: u64,
+    /// The 95th percentile of the calls' latency, which is that of a call across the edge path.
+    pub(crate) latency: Duration,
+}
+
+impl Level {
+    pub(crate) fn after(phase: &Phase, history: &History) -> Self {
+        let end = phase.period.end + calm(phase.kind);
+        let window = end - WINDOW..end;
+
+        let reports = history.sent.iter().filter(|(at, _)| window.contains(at));
+        let sent = Vec::from_iter(reports.map(|(_, bytes)| *bytes));
+        let latencies = latencies(history.calls_started_in(&window));
+
+        Self {
+            traffic: sent.iter().sum::<u64>() / sent.len() as u64,
+            latency: percentile(&latencies, 95).unwrap_or(Duration::MAX),
+        }
+    }
+
+    /// Describes this level if it is too far above the `earlier` one.
+    fn excess(&self, earlier: &Self) -> Option<String> {
+        let Self { traffic, latency } = *self;
+        let has_settled =
+            traffic <= 2 * earlier.traffic.max(IDLE_TRAFFIC) && latency <= 2 * earlier.latency;
+
+        (!has_settled).then(|| {
+            format!(
+                "afterwards, members send {traffic} B/s instead of {}, and calls take {latency:.0?} instead of {:.0?}",
+                earlier.traffic, earlier.latency
+            )
+        })
     }
 }
 
@@ -138,10 +203,16 @@ pub(crate) struct Rates {
 }
 
 impl Rates {
-    /// Counts the calls that started in the last [`LASTING_OVERLOAD`] of a phase.
+    /// Counts the calls that started in the last [`LASTING_OVERLOAD`] of a phase, and whose values
+    /// must pass through the edge site's uplink.
     pub(crate) fn at_end_of(phase: &Phase, history: &History) -> Self {
         let end = phase.period.end;
-        let calls = history.calls_started_in(&(end - LASTING_OVERLOAD..end));
+        let mut calls = Vec::from_iter(history.calls_started_in(&(end - LASTING_OVERLOAD..end)));
+        calls.retain(|call| match (call.is_write, history.owner(call.key, None)) {
+            (true, owner) => uses_uplink(call.gateway, owner),
+            (false, owner) => uses_uplink(owner, call.gateway),
+        });
+
         let rate = |is_wanted: fn(&Outcome) -> bool| {
             let count = calls.iter().filter(|call| is_wanted(&call.outcome)).count();
             (count as u64 / LASTING_OVERLOAD.as_secs()) as u32

@@ -6,10 +6,13 @@ use crate::{
 };
 use ifrit::{Client, Event, MemberId, error::CallError};
 use ifrit_core::params::Params;
-use ifrit_node::pki::Identity;
+use ifrit_node::{Node, pki::Identity};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
-use tokio::{sync::mpsc::Receiver, time::timeout};
+use tokio::{
+    sync::mpsc::Receiver,
+    time::{sleep, timeout},
+};
 
 /// Capacity of the queues to and from a member. It exceeds the number of calls that can be pending.
 pub(crate) const QUEUE: usize = 1 << 16;
@@ -20,6 +23,8 @@ pub(crate) enum Input {
     Call { number: usize, command: String },
     /// Starts or stops accusing peers falsely.
     Lie(bool),
+    /// Makes the cache's handlers wait for this long.
+    Stall(Duration),
     /// Leaves the cluster, with or without handing the entries over.
     Leave { hands_over: bool },
 }
@@ -37,6 +42,8 @@ pub(crate) enum Output {
         response: Response,
     },
     Event(Box<Event>),
+    /// The bytes that the protocol has sent in the last second, without calls and headers.
+    Sent(u64),
     Left(Result<(), String>),
 }
 
@@ -74,6 +81,7 @@ pub(crate) async fn serve(
 ) {
     tokio::spawn(report_health(cache.me.clone(), output.clone()));
     tokio::spawn(report_events(cache.me.clone(), output.clone()));
+    tokio::spawn(report_traffic(cache.me.clone(), output.clone()));
 
     let mut attack = None;
     while let Some(input) = inputs.recv().await {
@@ -89,9 +97,16 @@ pub(crate) async fn serve(
                 attack = Some(tokio::spawn(accuser::attack(cache.me.clone(), identity())));
             }
             Input::Lie(false) => attack.take().expect("the member is lying").abort(),
+            Input::Stall(duration) => {
+                let shard = cache.shard.clone();
+                tokio::spawn(async move {
+                    let _locked = shard.entries.lock().await;
+                    sleep(duration).await;
+                });
+            }
             Input::Leave { hands_over } => {
                 if !hands_over {
-                    cache.shard.entries().clear();
+                    cache.shard.entries.lock().await.clear();
                 }
 
                 let left = timeout(SETTLING_TIME, cache.leave()).await;
@@ -119,5 +134,16 @@ async fn report_events(me: Client, output: impl Fn(Output)) {
     let mut events = me.events();
     while let Some(event) = events.next().await {
         output(Output::Event(Box::new(event)));
+    }
+}
+
+async fn report_traffic(me: Client, output: impl Fn(Output)) {
+    let total = |node: &Node| node.core_counters().sent.each().map(|(_, bytes)| bytes).sum::<u64>();
+    let mut reported = 0;
+
+    while let Ok(sent) = me.diagnostics().query(total).await {
+        output(Output::Sent(sent - reported));
+        reported = sent;
+        sleep(Duration::from_secs(1)).await;
     }
 }

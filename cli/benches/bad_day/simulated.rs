@@ -1,9 +1,10 @@
-//! The deployment in the simulator, which has no sites: all members are one [`ROUND_TRIP`] apart.
+//! The deployment in the simulator.
 
 use crate::{
     cache::{Cache, Error},
     deployment::{
-        Barrier, CERTIFICATE_LIFETIME, Deployment, EDGE_SITE, LEASE, MEMBERS, ROUND_TRIP, UPLINK,
+        BACKBONE, Barrier, CERTIFICATE_LIFETIME, Deployment, EDGE_PATH, EDGE_SITE, EDGE_UPLINK,
+        LEASE, SITE,
     },
     member::{self, Input, Output, QUEUE},
 };
@@ -13,12 +14,14 @@ use ifrit_driver::{
     store::{CERTIFICATE_FILE, KEY_FILE, ROOT_FILE, load_identity},
 };
 use ifrit_node::pki::Identity;
-use ifrit_sim::app::{CaSetup, Simulation, Virtual};
+use ifrit_sim::app::{CaSetup, ClusterSpec, Simulation, Virtual};
 use std::{cell::Cell, collections::BTreeMap, fs, path::Path, time::Duration};
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
 /// The data directory on each member's simulated disk.
 const DATA_DIR: &str = "/cache";
+/// One-way delay within a site.
+const LOCAL_DELAY: Duration = Duration::from_micros(200);
 
 pub(crate) struct Simulated {
     net: Simulation,
@@ -31,13 +34,20 @@ pub(crate) struct Simulated {
 impl Simulated {
     pub(crate) fn new(seed: u64) -> Self {
         let ca = CaSetup { lifetime: Some(CERTIFICATE_LIFETIME), ..CaSetup::default() };
-        let mut net =
-            Simulation::builder(seed).cluster(|spec| spec.lease = Some(LEASE)).ca(ca).build();
+        let as_in_real_day = |spec: &mut ClusterSpec| {
+            spec.epsilon_ppm = ClusterSpec::default().epsilon_ppm;
+            spec.lease = Some(LEASE);
+        };
+        let mut net = Simulation::builder(seed).cluster(as_in_real_day).ca(ca).build();
 
-        net.set_delay(ROUND_TRIP / 2, ROUND_TRIP / 2);
-        for member in 0..MEMBERS {
-            net.set_member_bandwidth(member, Some(UPLINK));
+        let [first, second, edge] = [0..SITE, SITE..2 * SITE, EDGE_SITE].map(Vec::from_iter);
+        net.set_delay(LOCAL_DELAY, LOCAL_DELAY);
+        for (near, far, path) in
+            [(&first, &second, BACKBONE), (&first, &edge, EDGE_PATH), (&second, &edge, EDGE_PATH)]
+        {
+            net.impair_paths(near, far, path.round_trip / 2, path.loss);
         }
+        net.add_site(&edge, Some(EDGE_UPLINK), None);
 
         let (output, outputs) = channel(QUEUE);
         Self { net, inputs: BTreeMap::new(), output, outputs }

@@ -2,10 +2,9 @@
 //! the calm after it.
 
 use crate::{
-    client::CAPACITY,
-    day::CALM,
+    client::UPLINK_VALUES,
     history::{Call, History, Kind, Outcome, Phase, latencies, percentile},
-    judge::{LASTING_OVERLOAD, Rates},
+    judge::{LASTING_OVERLOAD, Level, Rates, calm},
 };
 use ifrit::Event;
 use std::{collections::BTreeSet, time::Duration};
@@ -13,9 +12,10 @@ use std::{collections::BTreeSet, time::Duration};
 pub(crate) fn print(history: &History) {
     println!(
         "| phase | length, s | calls | failed | shed | missed | \
-         median, ms | 99th percentile, ms | reported down |"
+         median, ms | 99th percentile, ms | reported down | \
+         afterwards: traffic, B/s | afterwards: 95th percentile, ms |"
     );
-    println!("|---|---|---|---|---|---|---|---|---|");
+    println!("|---|---|---|---|---|---|---|---|---|---|---|");
     for phase in &history.phases {
         println!("| {} |", row(phase, history).join(" | "));
     }
@@ -23,8 +23,8 @@ pub(crate) fn print(history: &History) {
     if let Some(phase) = history.phases.iter().find(|phase| phase.kind == Kind::Overload) {
         let Rates { succeeded, shed, failed } = Rates::at_end_of(phase, history);
         println!(
-            "calls per second in the last {LASTING_OVERLOAD:?} of the overload: {succeeded} of {CAPACITY} possible \
-             succeed, {shed} are shed, and {failed} fail"
+            "calls per second through the uplink in the last {LASTING_OVERLOAD:?} of the overload: \
+             {succeeded} of {UPLINK_VALUES} possible succeed, {shed} are shed, and {failed} fail"
         );
     }
 
@@ -38,8 +38,8 @@ pub(crate) fn print(history: &History) {
     println!("{lost} of {acknowledged} acknowledged writes are lost");
 }
 
-fn row(phase: &Phase, history: &History) -> [String; 9] {
-    let period = phase.period.start..phase.period.end + CALM;
+fn row(phase: &Phase, history: &History) -> [String; 11] {
+    let period = phase.period.start..phase.period.end + calm(phase.kind);
     let calls =
         Vec::from_iter(history.calls.iter().filter(|call| period.contains(&call.period.end)));
     let count = |is_wanted: fn(&Outcome) -> bool| {
@@ -49,6 +49,7 @@ fn row(phase: &Phase, history: &History) -> [String; 9] {
     let latencies = latencies(calls.iter().copied());
     let millis = |percent| percentile(&latencies, percent).unwrap_or_default().as_millis();
     let down = history.events_in(period).filter(|event| matches!(event, Event::Down { .. }));
+    let level = Level::after(phase, history);
 
     [
         phase.kind.name().to_owned(),
@@ -60,5 +61,7 @@ fn row(phase: &Phase, history: &History) -> [String; 9] {
         millis(50).to_string(),
         millis(99).to_string(),
         down.count().to_string(),
+        level.traffic.to_string(),
+        level.latency.as_millis().to_string(),
     ]
 }

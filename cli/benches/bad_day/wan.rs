@@ -1,4 +1,4 @@
-//! Emulates the hosts' uplinks and the distance between sites, because not every kernel has
+//! Emulates the edge site's uplink and the paths between sites, because not every kernel has
 //! `netem`.
 //!
 //! Hosts route their packets for each other through the hub. The hub passes them to a TUN device,
@@ -6,7 +6,7 @@
 
 use crate::{
     common::pause,
-    deployment::{MEMBERS, ROUND_TRIP, SITE, UPLINK},
+    deployment::{BACKBONE, EDGE_PATH, EDGE_UPLINK, MEMBERS, Path, SITE, uses_uplink},
     hosts::{HUB, Lab, ip},
 };
 use ifrit_core::RngSeed;
@@ -25,9 +25,7 @@ use std::{
 };
 
 const MTU: usize = 1500;
-/// An uplink drops packets that would wait for longer than this, as in the simulator.
-const QUEUE_DELAY_MAX: Duration = Duration::from_millis(200);
-/// Exceeds the number of packets that fit into an uplink's queue.
+/// Exceeds the number of packets that fit into the uplink's queue.
 const PACKETS_MAX: usize = 4096;
 
 pub(crate) struct Wan {
@@ -68,7 +66,11 @@ impl Wan {
 
 /// Forwards packets until the lab, and with it the device, is removed.
 fn forward(device: &Arc<File>, loss: &Mutex<[f64; MEMBERS]>) {
-    let mut uplinks = Vec::from_iter((0..MEMBERS).map(|_| Uplink::new(device)));
+    const LOCAL: Path = Path { round_trip: Duration::ZERO, loss: 0.0 };
+
+    let [local, backbone, to_edge, from_edge] =
+        [LOCAL, BACKBONE, EDGE_PATH, EDGE_PATH].map(|path| DelayLine::new(device, path));
+    let mut uplink = Uplink { idle_at: Instant::now() };
     let mut rng = RngSeed([0; 32]).rng();
     let mut buffer = [0; MTU];
 
@@ -76,12 +78,23 @@ fn forward(device: &Arc<File>, loss: &Mutex<[f64; MEMBERS]>) {
         let packet = &buffer[..len];
         let Some((from, to)) = endpoints(packet) else { continue };
 
-        let loss = *loss.lock().expect("no thread has panicked");
-        let survival = (1.0 - loss[from]) * (1.0 - loss[to]);
-        let is_lost = rng.next_u64() as f64 / u64::MAX as f64 > survival;
+        let now = Instant::now();
+        let (line, sent_at) = if uses_uplink(from, to) {
+            let Some(sent_at) = uplink.enqueue(len, now) else { continue };
+            (&from_edge, sent_at)
+        } else if uses_uplink(to, from) {
+            (&to_edge, now)
+        } else if from / SITE != to / SITE {
+            (&backbone, now)
+        } else {
+            (&local, now)
+        };
 
-        if !is_lost {
-            uplinks[from].send(packet, from / SITE != to / SITE);
+        let loss = *loss.lock().expect("no thread has panicked");
+        let survival = (1.0 - loss[from]) * (1.0 - loss[to]) * (1.0 - line.loss);
+        if rng.next_u64() as f64 / u64::MAX as f64 <= survival {
+            // This fails only once the device has been removed.
+            _ = line.packets.send((sent_at, packet.to_vec()));
         }
     }
 }
@@ -98,44 +111,42 @@ fn endpoints(packet: &[u8]) -> Option<(usize, usize)> {
 struct Uplink {
     /// Time at which all queued packets have been sent.
     idle_at: Instant,
-    to_own_site: SyncSender<(Instant, Vec<u8>)>,
-    to_other_sites: SyncSender<(Instant, Vec<u8>)>,
 }
 
 impl Uplink {
-    fn new(device: &Arc<File>) -> Self {
-        Self {
-            idle_at: Instant::now(),
-            to_own_site: delay_line(Arc::clone(device), Duration::ZERO),
-            to_other_sites: delay_line(Arc::clone(device), ROUND_TRIP / 2),
-        }
-    }
-
-    fn send(&mut self, packet: &[u8], leaves_site: bool) {
-        let now = Instant::now();
-        let duration = Duration::from_secs_f64(packet.len() as f64 / UPLINK as f64);
+    /// Returns the time at which a packet has been sent, or `None` if the queue is full.
+    fn enqueue(&mut self, len: usize, now: Instant) -> Option<Instant> {
+        let duration = Duration::from_secs_f64(len as f64 / EDGE_UPLINK.rate as f64);
         let sent_at = self.idle_at.max(now) + duration;
-        if sent_at > now + QUEUE_DELAY_MAX {
-            return;
+        if sent_at > now + EDGE_UPLINK.queue {
+            return None;
         }
-        self.idle_at = sent_at;
 
-        // This fails only once the device has been removed.
-        let line = if leaves_site { &self.to_other_sites } else { &self.to_own_site };
-        _ = line.send((sent_at, packet.to_vec()));
+        self.idle_at = sent_at;
+        Some(sent_at)
     }
 }
 
-/// Returns a queue whose packets are written to `device` one `delay` after their time of sending.
-fn delay_line(device: Arc<File>, delay: Duration) -> SyncSender<(Instant, Vec<u8>)> {
-    let (sender, packets) = sync_channel::<(Instant, Vec<u8>)>(PACKETS_MAX);
-    thread::spawn(move || {
-        packets.into_iter().try_for_each(|(sent_at, packet)| {
-            pause((sent_at + delay).saturating_duration_since(Instant::now()));
-            (&*device).write_all(&packet)
-        })
-    });
-    sender
+/// One direction of a path.
+struct DelayLine {
+    /// Each packet is written to the device half a round trip after its time of sending.
+    packets: SyncSender<(Instant, Vec<u8>)>,
+    loss: f64,
+}
+
+impl DelayLine {
+    fn new(device: &Arc<File>, Path { round_trip, loss }: Path) -> Self {
+        let device = Arc::clone(device);
+        let (packets, queue) = sync_channel::<(Instant, Vec<u8>)>(PACKETS_MAX);
+
+        thread::spawn(move || {
+            queue.into_iter().try_for_each(|(sent_at, packet)| {
+                pause((sent_at + round_trip / 2).saturating_duration_since(Instant::now()));
+                (&*device).write_all(&packet)
+            })
+        });
+        Self { packets, loss }
+    }
 }
 
 fn open_tun(name: &str) -> io::Result<File> {
