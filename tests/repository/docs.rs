@@ -154,10 +154,8 @@ fn readme_comparison_matches_the_benchmarks() {
     let (readme, benchmarks) = (read("README.md"), read("docs/internals/benchmarks.md"));
     let row = |page: &str, name: &str| -> Vec<f64> {
         let row = page.lines().find(|line| line.starts_with(&format!("| {name}"))).expect(name);
-        row.split('|')
-            .skip(2)
-            .filter_map(|cell| cell.split_whitespace().next()?.parse().ok())
-            .collect()
+        let cells = row.split('|').skip(2).filter_map(|cell| cell.split('(').next());
+        cells.flat_map(str::split_whitespace).filter_map(|word| word.parse().ok()).collect()
     };
     for (summary, source, unit) in [
         ("crash detection with default", "default timeouts: crash detection", 1.0),
@@ -171,7 +169,12 @@ fn readme_comparison_matches_the_benchmarks() {
         ("traffic to join", "start and the next 20 s: sent", 1.0),
     ] {
         let mut measured = row(&benchmarks, source);
-        measured.remove(measured.len() - 2); // Serf without encryption
+        let unencrypted_serf = measured.len() - 2;
+        match source.contains("loss") {
+            true => measured[unencrypted_serf..].sort_by(f64::total_cmp),
+            false => _ = measured.remove(unencrypted_serf),
+        }
+
         let measured = measured.iter().map(|value| (value / unit * 10.0).round() / 10.0);
         assert_eq!(row(&readme, summary), Vec::from_iter(measured), "{summary}");
     }
