@@ -37,6 +37,9 @@ pub(super) struct Offer {
     /// Time since which the offer has waited for requests that cover less. Such an offer is served
     /// next, so that a neighbour cannot throttle a series by offering one broadcast at a time.
     pub(super) passed_over_at: Option<Mono>,
+    /// Time since which the offer has not been requested, and the end of its range at that time.
+    /// The wait begins again once that range has been delivered.
+    pub(super) unused_since: Option<(Mono, u64)>,
     /// The outstanding request, and the time until which no other neighbour is asked. Streams are
     /// reliable, so requests are never retransmitted.
     pub(super) request: Option<(Transfer, Mono)>,
@@ -93,8 +96,8 @@ pub(super) struct Fetch {
     /// Verified broadcasts that have not been delivered, with the latest time at which each can
     /// have been sent.
     pub(super) buffered: BTreeMap<u64, (Stamp, BroadcastMessage)>,
-    /// Time of the last delivery, or else of the request that has ended a pause.
-    pub(super) progressed_at: Mono,
+    /// Time of the last delivery.
+    pub(super) delivered_at: Mono,
     /// Time at which a gap became the only obstacle to delivering the buffered broadcasts.
     pub(super) blocked_since: Option<Mono>,
     /// Whether all neighbours have been asked about a gap at the start of the series.
@@ -122,8 +125,10 @@ impl Fetch {
         self.offers.values().any(|offer| offer.range.start < first)
     }
 
-    pub(super) fn has_request(&self) -> bool {
-        self.offers.values().any(|offer| offer.request.is_some())
+    /// Returns `true` if an outstanding request, even a failed one, covers `sequence`.
+    pub(super) fn is_requested(&self, sequence: u64) -> bool {
+        let mut requests = self.offers.values().filter_map(|offer| offer.request.as_ref());
+        requests.any(|(transfer, _)| transfer.range.contains(&sequence))
     }
 
     /// Returns the start and the deadline of the lowest request that has not failed.

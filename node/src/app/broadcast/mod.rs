@@ -38,8 +38,8 @@
 //! is temporarily ignored. Neither fault can block a broadcast, because only verified broadcasts
 //! count as received (R22).
 //!
-//! Behind a full link, correct peers fall behind too. A peer whose own link is slow is therefore
-//! asked for a second copy only once deliveries have stopped.
+//! Behind a full link, correct peers fall behind too. A peer whose own round trip exceeds the
+//! cluster's max round-trip time is therefore asked for a second copy only after a longer wait.
 //!
 //! # Gaps
 //!
@@ -204,6 +204,7 @@ pub(crate) struct BroadcastState {
     cluster: ClusterParams,
     me: MemberId,
     gossip_time: Duration,
+    max_round_trip: Duration,
     /// Time without an upload after which an author stops waiting for its neighbours. It is the
     /// detection bound, because the send buffers of a narrow link take many seconds to drain.
     stall_timeout: Duration,
@@ -239,6 +240,7 @@ impl BroadcastState {
             cluster,
             me,
             gossip_time: cluster.gossip_time(),
+            max_round_trip: Params::derive(&cluster).max_round_trip,
             stall_timeout: Params::derive(&cluster).detection,
             published: BTreeMap::new(),
             first_start: Wall::UNIX_EPOCH,

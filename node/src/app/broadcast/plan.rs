@@ -28,13 +28,15 @@ use super::{
 };
 use crate::limits::*;
 use ifrit_core::{MemberId, Mono, records::SeriesId};
-use std::time::Duration;
 
 /// Timeout for a gap that a trusted neighbour offers to fill, in gossip times.
 const OFFERED_GAP_TIMEOUT: u32 = 4;
-/// Time without a delivery after which a neighbour behind a slow link is asked too, in multiples of
-/// its link's delay. Behind a full queue, a response can need two retransmissions.
-const SLOW_LINK_PATIENCE: u32 = 4;
+/// Time without a delivery after which a neighbour behind a full link is asked too, in multiples of
+/// the delay beyond the max round-trip time. A response can need two retransmissions.
+const SLOW_LINK_STALL: u32 = 4;
+/// Time after which that neighbour is asked despite deliveries, which an attacker may be trickling.
+/// Behind a queue of 2 s, this is two minutes, in which the backlog of a short outage passes.
+const SLOW_LINK_TIMEOUT: u32 = 64;
 
 /// A request that could be sent. The lowest candidate wins, so the order of the fields matters.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -150,7 +152,7 @@ impl BroadcastState {
         if next > first {
             // Any remaining gap is a different one, and gets a full wait of its own.
             fetch.blocked_since = None;
-            fetch.progressed_at = now;
+            fetch.delivered_at = now;
             self.announce(series_id, fetch, validator);
         }
         Some(next)
@@ -238,6 +240,10 @@ impl BroadcastState {
                 offer.has_failed = true;
                 self.peers.get_mut(id)?.faults += 1;
             }
+
+            if offer.request.is_none() && offer.unused_since.is_none_or(|(_, end)| end <= next) {
+                offer.unused_since = Some((now, offer.range.end));
+            }
         }
 
         // Several requests may go out: the best candidate need not start lowest, and a request to a
@@ -248,12 +254,10 @@ impl BroadcastState {
                 return Some(quota.ready_at(1, AUTHOR_LIMIT));
             }
 
-            if !fetch.has_request() {
-                fetch.progressed_at = now;
-            }
             for (id, offer) in &mut fetch.offers {
                 if *id == peer {
-                    offer.request = Some((Transfer::new(start..end), now + self.response_time()));
+                    offer.request = Some((Transfer::new(start..end), now + self.gossip_time / 8));
+                    offer.unused_since = None;
                     offer.passed_over_at = None;
                 } else if offer.range.end > end && offer.request.is_none() {
                     offer.passed_over_at.get_or_insert(now);
@@ -265,23 +269,20 @@ impl BroadcastState {
         }
 
         let overdue_at = fetch.lowest_pending().map(|(_, deadline)| deadline);
-        let peers = fetch.offers.keys().filter_map(|id| self.peers.get(id));
-        let deferred = peers.filter_map(|peer| self.deferred_until(now, fetch, peer));
-        deferred.chain(overdue_at).min()
+        let deferred = fetch.offers.keys().filter_map(|id| self.deferred_until(fetch, id, next));
+        deferred.filter(|until| now < *until).chain(overdue_at).min()
     }
 
-    /// Returns the time in which a neighbour must begin to respond to a request.
-    fn response_time(&self) -> Duration {
-        self.gossip_time / 8
-    }
+    /// Returns the time until which a neighbour behind a full link is not asked for a second copy
+    /// of `next`. The first copy is probably late for the same reason, and more would keep the link
+    /// full. A gap has its own timeout, and cannot wait.
+    fn deferred_until(&self, fetch: &Fetch, id: &MemberId, next: u64) -> Option<Mono> {
+        let delay = self.peers.get(id)?.round_trip.checked_sub(self.max_round_trip)?;
+        let (since, _) = fetch.offers.get(id)?.unused_since?;
 
-    /// Returns the time until which a neighbour behind a slow link gets no second request for the
-    /// same broadcasts. The first request is probably late for the same reason, and more copies
-    /// would keep the link full. A gap has its own timeout, and cannot wait.
-    fn deferred_until(&self, now: Mono, fetch: &Fetch, peer: &PeerState) -> Option<Mono> {
-        let lateness = peer.round_trip.saturating_sub(self.response_time());
-        let until = fetch.progressed_at + lateness * SLOW_LINK_PATIENCE;
-        (now < until && fetch.buffered.is_empty() && fetch.has_request()).then_some(until)
+        let stalled_at = since.max(fetch.delivered_at) + delay * SLOW_LINK_STALL;
+        let until = stalled_at.min(since + delay * SLOW_LINK_TIMEOUT);
+        (fetch.buffered.is_empty() && fetch.is_requested(next)).then_some(until)
     }
 
     /// Selects a request that starts below all pending ones. Prefers an offer that was passed over,
@@ -298,7 +299,7 @@ impl BroadcastState {
             let is_lower = pending.is_none_or(|(start, _)| wanted.start < start);
             // A full buffer must not block the broadcasts that would allow it to drain.
             let fits = has_capacity || fetch.is_lowest(wanted.start);
-            let is_deferred = self.deferred_until(now, fetch, peer).is_some();
+            let is_deferred = self.deferred_until(fetch, id, next).is_some_and(|until| now < until);
             if wanted.is_empty() || !is_lower || !fits || is_deferred {
                 return None;
             }

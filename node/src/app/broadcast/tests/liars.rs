@@ -419,6 +419,32 @@ fn short_offers_do_not_throttle_a_longer_one() {
 }
 
 #[test]
+fn trickle_delays_a_neighbour_behind_a_full_link_for_a_bounded_time() {
+    // Returns the second in which the correct neighbour is asked, whose link adds 1 s of delay.
+    let asked_at = |offered: Range<u64>, trickles: bool| {
+        let (mut state, series_id) = (with_neighbours(1..3), series_of(9, 1));
+        let second = |n| Mono::from_nanos((1 + n * 1000) * MS);
+        state.set_round_trip(&id(2), state.max_round_trip + Duration::from_secs(1));
+        feed(
+            &mut state,
+            second(0),
+            [(1, range(series_id, offered)), (2, range(series_id, 0..999))],
+        );
+
+        (0..999).find(|&n| {
+            let next = body(&signed_message(series_id, n, b"drip"));
+            feed(&mut state, second(n), trickles.then_some((1, next)));
+            state.wake(second(n), &Known(u8::MAX));
+            state.next_pull(second(n), &id(2)).is_some()
+        })
+    };
+
+    assert_eq!(asked_at(5000..5001, false), Some(0), "an unrelated request delays nothing");
+    assert_eq!(asked_at(0..999, false), Some(4));
+    assert_eq!(asked_at(0..999, true), Some(64));
+}
+
+#[test]
 fn expired_bodies_do_not_delay_another_offer() {
     let (mut state, series_id) = (with_neighbours(1..3), series_of(9, 1));
     let now = Mono::from_nanos(MS) + 10 * BROADCAST_RETENTION;
