@@ -261,8 +261,9 @@ impl<K: Ord + Clone, T: Ord + Copy> Queues<K, T> {
                 queue.blocking.remove(&peer, if blocks_others { cost } else { 0 });
                 queue.held.remove(&peer, cost);
 
-                let is_overtaken = history.admitted > entered + waited;
-                (waited, age >= history.latency && !is_overtaken)
+                // Cheap requests also overtake one that a long wait has left too little time.
+                let has_hung = history.admitted > entered + waited && waited < age / 2;
+                (waited, age >= history.latency && !has_hung)
             }
         };
 

@@ -115,6 +115,27 @@ fn abandoned_entry_counts_only_for_the_time_that_it_waited() {
 }
 
 #[test]
+fn overtaken_entry_counts_only_if_it_has_mostly_waited() {
+    for (waited, is_shed) in [(300, false), (500, true)] {
+        let mut permits = Permits::new(2);
+        for id in 0..4 {
+            permits.enter(ALICE, id);
+        }
+        permits.after(waited);
+        assert_eq!(permits.exit(0, Exit::Done), Some(2));
+        permits.after(1);
+        assert_eq!(permits.exit(1, Exit::Done), Some(3));
+        permits.exit(3, Exit::Done);
+
+        permits.after(799 - waited);
+        assert!(permits.enter(ALICE, 4) && !permits.enter(ALICE, 5));
+        permits.exit(2, Exit::Abandoned);
+        permits.enter(ALICE, 6);
+        assert_eq!(permits.after(100).len(), usize::from(is_shed), "{waited} ms");
+    }
+}
+
+#[test]
 fn peer_with_half_of_the_permits_lets_others_go_first() {
     let mut permits = Permits::new(2);
     for (id, peer) in (0..).zip([ALICE, ALICE, ALICE, BOB, BOB]) {
