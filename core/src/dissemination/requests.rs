@@ -282,7 +282,9 @@ impl Requests {
             if let Some(pending) = self.pending.get_mut(&key) {
                 // Another peer was asked while this offer was waiting, and may withhold the records.
                 if pending.from != peer {
-                    pending.fallbacks.insert(peer, advertised);
+                    // Of two different offers by this peer, either may be the newer one.
+                    let hash = pending.fallbacks.entry(peer).or_insert(advertised);
+                    hash.take_if(|hash| Some(*hash) != advertised);
                 }
                 continue;
             }
