@@ -6,7 +6,7 @@
 //! - Each member sees exactly the running members as live.
 //! - No member is slowed down or has drained itself, and every problem that has opened since the
 //!   first stress has closed. Timeouts may be reported for as long as the scenario overloads their
-//!   topic, and delayed values for as long as it publishes values.
+//!   topic, and delayed values for as long as it exceeds their budget.
 //!
 //! This applies to up to 100 members. A link that is not [wide
 //! enough](crate::world::snapshot::settling::LinkRule) is a lasting stress.
@@ -157,7 +157,7 @@ fn is_due_to_load(snapshot: &WorldSnapshot<'_>, member: usize, problem: &Problem
     let (topic, is_outgoing) = match problem {
         Problem::OutgoingTimeouts { topic } => (topic, true),
         Problem::IncomingTimeouts { topic } => (topic, false),
-        Problem::ValuesDelayed => return has_published_recently(snapshot, member),
+        Problem::ValuesDelayed => return has_overdrawn_recently(snapshot, member),
         _ => return false,
     };
 
@@ -176,10 +176,10 @@ fn is_due_to_load(snapshot: &WorldSnapshot<'_>, member: usize, problem: &Problem
     })
 }
 
-/// Returns `true` if a value that the scenario has published may still be reported as delayed.
-fn has_published_recently(snapshot: &WorldSnapshot<'_>, member: usize) -> bool {
-    let reported = snapshot.values_delay_max() + VALUES_DELAY_REPORTED;
-    snapshot.truth.facts[member].published.is_some_and(|last| snapshot.now() <= last.at + reported)
+/// Returns `true` if the scenario has recently published more than a member's budget allows.
+fn has_overdrawn_recently(snapshot: &WorldSnapshot<'_>, member: usize) -> bool {
+    let paid = snapshot.truth.facts[member].values_overdrawn;
+    paid.is_some_and(|paid| snapshot.now() <= paid + VALUES_DELAY_REPORTED)
 }
 
 /// Returns `true` if a member is absent on a transport without packets, on which looking for it

@@ -269,10 +269,10 @@ impl Runner<'_> {
                     Publication { at, byte: self.publications as u8, len: *bytes as usize };
                 self.publications += 1;
 
-                let RunState { world, truth, .. } = &mut self.state;
+                let RunState { world, truth, params, .. } = &mut self.state;
                 for member in members.iter().copied() {
                     world.publish(member, Publication::KEY, Some(&publication.value()));
-                    truth.facts[member].published = Some(publication);
+                    truth.facts[member].publish(publication, params, world.len());
                 }
                 members
             }

@@ -3,7 +3,11 @@
 
 use super::{ConditionHistory, Excuse, ledger::Ledger, settling};
 use core::time::Duration;
-use ifrit_core::{Mono, Wall, internals::CONGESTION_SLOWDOWN, params::Params};
+use ifrit_core::{
+    Mono, Wall,
+    internals::{CONGESTION_SLOWDOWN, VALUES_BURST, VALUES_CHANGE},
+    params::Params,
+};
 use std::collections::BTreeMap;
 
 /// The ground truth about one member.
@@ -27,6 +31,10 @@ pub struct MemberFacts {
     pub moved: Option<Mono>,
     /// The value that the member last published in this run.
     pub published: Option<Publication>,
+    /// Time by which its budget has paid for all values that it has published in this run (R29).
+    pub values_paid: Mono,
+    /// That time, as of the last value that its budget could not cover at once.
+    pub values_overdrawn: Option<Mono>,
     /// Time at which the member's process crashed, or `None` while it is running.
     pub crashed: Option<Mono>,
     /// Time of the member's last crash. Unlike `crashed`, it is kept across a restart.
@@ -65,6 +73,23 @@ pub struct MemberFacts {
 }
 
 impl MemberFacts {
+    /// Records a publication in a cluster of `members`, and charges it to the ordinary half of the
+    /// member's budget (R29).
+    pub(crate) fn publish(&mut self, publication: Publication, params: &Params, members: usize) {
+        let refill_time = |bytes: usize| {
+            let bytes = bytes as u64 * params.value_shares(members);
+            Duration::from_millis(2000 * bytes / u64::from(params.values_rate))
+        };
+
+        // A second `VALUES_CHANGE` covers the key, the framing, and the set of a restart.
+        let cost = 2 * VALUES_CHANGE + publication.len;
+        self.values_paid = self.values_paid.max(publication.at) + refill_time(cost);
+        if self.values_paid > publication.at + refill_time(VALUES_BURST as usize / 2) {
+            self.values_overdrawn = Some(self.values_paid);
+        }
+        self.published = Some(publication);
+    }
+
     /// Returns `true` if the member's process is running, even if paused.
     pub fn is_running(&self) -> bool {
         self.started.is_some() && self.crashed.is_none()
@@ -186,6 +211,8 @@ impl GroundTruth {
             erased: None,
             moved: None,
             published: None,
+            values_paid: Mono::ORIGIN,
+            values_overdrawn: None,
             crashed: None,
             last_crash: None,
             is_quick_restart: false,
