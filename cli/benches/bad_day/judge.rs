@@ -114,7 +114,9 @@ fn explains(phase: &Phase, call: &Call, history: &History) -> bool {
             needs_faulty_path(call) || overlaps(call) && needs_faulty_path(write)
         }
 
-        (_, Kind::Stall(member)) => overlaps(call) && owner == member,
+        (_, Kind::Stall(member)) => {
+            overlaps(call) && owner == member && call.period.start < period.end
+        }
         (_, Kind::Overload) => overlaps(call) && crosses_uplink(call.gateway, owner),
 
         // Calls go to the new owners as soon as the fault has been detected.
@@ -137,11 +139,15 @@ fn shortfall(phase: &Phase, history: &History) -> Option<String> {
 
     match phase.kind {
         Kind::Overload => {
-            let Rates { succeeded, shed, failed } = Rates::at_end_of(phase, history);
-            let is_graceful = succeeded >= UPLINK_VALUES * 3 / 4 && shed > failed;
-            (!is_graceful).then(|| {
-                format!("per second, {succeeded} calls succeed, {shed} are shed, and {failed} fail")
-            })
+            let outbound = Rates::at_end_of(phase, history, uses_uplink);
+            let inbound = Rates::at_end_of(phase, history, |from, to| uses_uplink(to, from));
+
+            // The inbound values need the uplink only for small requests and acknowledgements.
+            let is_graceful = outbound.succeeded >= UPLINK_VALUES * 3 / 4
+                && outbound.shed > outbound.failed
+                && inbound.succeeded > inbound.shed + inbound.failed;
+            (!is_graceful)
+                .then(|| format!("per second, outbound {outbound:?}, inbound {inbound:?}"))
         }
         Kind::Liar => lacks("an accusation", |event| matches!(event, Event::Accused { .. })),
         Kind::Stall(_) => {
@@ -158,11 +164,14 @@ fn shortfall(phase: &Phase, history: &History) -> Option<String> {
 }
 
 /// What the cluster is like under the steady load, in the last [`WINDOW`] before the next phase.
+#[derive(Debug)]
 pub(crate) struct Level {
     /// The members' own traffic, in bytes per member and second.
     pub(crate) traffic: u64,
     /// The 95th percentile of the calls' latency, which is that of a call across the edge path.
     pub(crate) latency: Duration,
+    /// The 75th percentile among the other calls, which is that of a call across the backbone.
+    backbone_latency: Duration,
 }
 
 impl Level {
@@ -172,30 +181,30 @@ impl Level {
 
         let reports = history.sent.iter().filter(|(at, _)| window.contains(at));
         let sent = Vec::from_iter(reports.map(|(_, bytes)| *bytes));
-        let latencies = latencies(history.calls_started_in(&window));
+
+        let calls = history.calls_started_in(&window);
+        let avoids_edge =
+            |call: &&Call| !crosses_uplink(call.gateway, history.owner(call.key, None));
+        let [all, others] = [latencies(calls), latencies(calls.iter().filter(avoids_edge))];
 
         Self {
             traffic: sent.iter().sum::<u64>() / sent.len() as u64,
-            latency: percentile(&latencies, 95).unwrap_or(Duration::MAX),
+            latency: percentile(&all, 95).unwrap_or(Duration::MAX),
+            backbone_latency: percentile(&others, 75).unwrap_or(Duration::MAX),
         }
     }
 
     /// Describes this level if it is too far above the `earlier` one.
     fn excess(&self, earlier: &Self) -> Option<String> {
-        let Self { traffic, latency } = *self;
-        let has_settled =
-            traffic <= 2 * earlier.traffic.max(IDLE_TRAFFIC) && latency <= 2 * earlier.latency;
-
-        (!has_settled).then(|| {
-            format!(
-                "afterwards, members send {traffic} B/s instead of {}, and calls take {latency:.0?} instead of {:.0?}",
-                earlier.traffic, earlier.latency
-            )
-        })
+        let has_settled = self.traffic <= 2 * earlier.traffic.max(IDLE_TRAFFIC)
+            && self.latency <= 2 * earlier.latency
+            && self.backbone_latency <= 2 * earlier.backbone_latency;
+        (!has_settled).then(|| format!("{self:.0?} afterwards, instead of {earlier:.0?}"))
     }
 }
 
 /// Calls per second, by their outcome.
+#[derive(Debug)]
 pub(crate) struct Rates {
     pub(crate) succeeded: u32,
     pub(crate) shed: u32,
@@ -203,14 +212,18 @@ pub(crate) struct Rates {
 }
 
 impl Rates {
-    /// Counts the calls that started in the last [`LASTING_OVERLOAD`] of a phase, and whose values
-    /// must pass through the edge site's uplink.
-    pub(crate) fn at_end_of(phase: &Phase, history: &History) -> Self {
+    /// Counts the calls that started in the last [`LASTING_OVERLOAD`] of a phase. `travels` selects
+    /// them by the sender and the recipient of their value.
+    pub(crate) fn at_end_of(
+        phase: &Phase,
+        history: &History,
+        travels: fn(usize, usize) -> bool,
+    ) -> Self {
         let end = phase.period.end;
         let mut calls = Vec::from_iter(history.calls_started_in(&(end - LASTING_OVERLOAD..end)));
         calls.retain(|call| match (call.is_write, history.owner(call.key, None)) {
-            (true, owner) => uses_uplink(call.gateway, owner),
-            (false, owner) => uses_uplink(owner, call.gateway),
+            (true, owner) => travels(call.gateway, owner),
+            (false, owner) => travels(owner, call.gateway),
         });
 
         let rate = |is_wanted: fn(&Outcome) -> bool| {

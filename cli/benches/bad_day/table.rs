@@ -3,6 +3,7 @@
 
 use crate::{
     client::UPLINK_VALUES,
+    deployment::uses_uplink,
     history::{Call, History, Kind, Outcome, Phase, latencies, percentile},
     judge::{LASTING_OVERLOAD, Level, Rates, calm},
 };
@@ -21,7 +22,7 @@ pub(crate) fn print(history: &History) {
     }
 
     if let Some(phase) = history.phases.iter().find(|phase| phase.kind == Kind::Overload) {
-        let Rates { succeeded, shed, failed } = Rates::at_end_of(phase, history);
+        let Rates { succeeded, shed, failed } = Rates::at_end_of(phase, history, uses_uplink);
         println!(
             "calls per second through the uplink in the last {LASTING_OVERLOAD:?} of the overload: \
              {succeeded} of {UPLINK_VALUES} possible succeed, {shed} are shed, and {failed} fail"
