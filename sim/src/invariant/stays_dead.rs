@@ -48,6 +48,11 @@ impl Invariant for StaysDead {
                 continue;
             };
 
+            // The member may have been down before its crash, and its answers may be in flight.
+            if snapshot.now() < crashed + snapshot.world.net.longest_transit(subject) {
+                continue;
+            }
+
             // Require the member's last note, because an older note may belong to an earlier
             // generation.
             let is_down = |observer: usize| {

@@ -67,6 +67,10 @@ impl Bottleneck {
         Some(delay)
     }
 
+    pub(super) fn queue(&self) -> Duration {
+        self.capacity.queue
+    }
+
     pub(super) fn carried(&self) -> u64 {
         self.carried
     }

@@ -186,6 +186,11 @@ impl Net {
         self.sites.add(members, uplink, downlink, tolerated_delay);
     }
 
+    /// Returns the time within which a packet from `source` arrives, unless a fault delays it.
+    pub(crate) fn longest_transit(&self, source: usize) -> Duration {
+        self.conditions.latency.maximum() + self.sites.longest_wait(source)
+    }
+
     /// Returns the members whose own or shared links have been saturated, with the last such time
     /// of each link.
     pub(crate) fn saturated(&self) -> impl Iterator<Item = (usize, Mono)> {

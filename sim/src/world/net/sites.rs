@@ -72,6 +72,13 @@ impl Sites {
         Some(delay)
     }
 
+    /// Returns the longest time that a packet from `source` can wait on the sites' links.
+    pub(super) fn longest_wait(&self, source: usize) -> Duration {
+        let uplink = self.find(source).and_then(|site| self.0[site].uplink);
+        let downlinks = self.0.iter().filter_map(|site| Some(site.downlink?.queue()));
+        uplink.map_or(Duration::ZERO, |link| link.queue()) + downlinks.max().unwrap_or_default()
+    }
+
     /// Returns the members of the sites whose links have been saturated, each with the last such
     /// time.
     pub(super) fn saturated(&self) -> impl Iterator<Item = (usize, Mono)> {
