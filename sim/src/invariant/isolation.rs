@@ -176,7 +176,7 @@ fn ends<'a>(snapshot: &WorldSnapshot<'a>, call: &Call) -> (&'a Flow, usize) {
 
 /// Returns `true` if a request or its response was shed, and the scenario has recently overloaded
 /// its queue.
-fn is_shed(snapshot: &WorldSnapshot<'_>, flow: &Flow, to: usize, call: &Call) -> bool {
+pub(super) fn is_shed(snapshot: &WorldSnapshot<'_>, flow: &Flow, to: usize, call: &Call) -> bool {
     let shares_queue = |other: &&Flow| {
         let shares_link = other.from == flow.from;
         other.load.topic == flow.load.topic

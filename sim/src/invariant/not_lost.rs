@@ -1,10 +1,11 @@
 //! A call or message between two correct, running members never ends as *lost* (R34, R35). It may
-//! fail with an error that makes a retry safe, or time out.
+//! fail with an error that makes a retry safe, or time out. The exception is a response that is
+//! shed, because the scenario overloads its link.
 //!
 //! This assumes that, for as long as a dead link can go unnoticed, the two have been running and
 //! could [talk](crate::world::ConditionHistory::could_talk), and that no link was severed.
 
-use super::{Findings, Invariant};
+use super::{Findings, Invariant, isolation::is_shed};
 use crate::world::{CallErrorKind, Observation, snapshot::WorldSnapshot};
 use ifrit_core::{Notification, SendError};
 
@@ -31,8 +32,13 @@ impl Invariant for NotLost {
         for call in &loads.calls[self.calls..] {
             let is_lost = call.result.as_ref().is_err_and(|it| it.error == CallErrorKind::Lost);
             if let Some((to, _)) = call.to.filter(|_| is_lost) {
-                let from = loads.flows[call.flow].from;
-                check(snapshot, "call", from, snapshot.world.index(&to), findings);
+                let (flow, to) = (&loads.flows[call.flow], snapshot.world.index(&to));
+
+                // No response is shed before an eighth of its time has passed.
+                let has_waited = call.ended.since(call.began) >= flow.load.timeout / 8;
+                if !(has_waited && is_shed(snapshot, flow, to, call)) {
+                    check(snapshot, "call", flow.from, to, findings);
+                }
             }
         }
         self.calls = loads.calls.len();
