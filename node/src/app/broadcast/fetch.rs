@@ -37,9 +37,9 @@ pub(super) struct Offer {
     /// Time since which the offer has waited for requests that cover less. Such an offer is served
     /// next, so that a neighbour cannot throttle a series by offering one broadcast at a time.
     pub(super) passed_over_at: Option<Mono>,
-    /// Time since which the offer has not been requested, and the end of its range at that time.
+    /// Time since which the offered broadcasts are awaited, and the end of the range at that time.
     /// The wait begins again once that range has been delivered.
-    pub(super) unused_since: Option<(Mono, u64)>,
+    pub(super) waiting_since: Option<(Mono, u64)>,
     /// The outstanding request, and the time until which no other neighbour is asked. Streams are
     /// reliable, so requests are never retransmitted.
     pub(super) request: Option<(Transfer, Mono)>,

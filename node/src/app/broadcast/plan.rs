@@ -241,8 +241,8 @@ impl BroadcastState {
                 self.peers.get_mut(id)?.faults += 1;
             }
 
-            if offer.request.is_none() && offer.unused_since.is_none_or(|(_, end)| end <= next) {
-                offer.unused_since = Some((now, offer.range.end));
+            if offer.waiting_since.is_none_or(|(_, end)| end <= next) {
+                offer.waiting_since = Some((now, offer.range.end));
             }
         }
 
@@ -257,7 +257,6 @@ impl BroadcastState {
             for (id, offer) in &mut fetch.offers {
                 if *id == peer {
                     offer.request = Some((Transfer::new(start..end), now + self.gossip_time / 8));
-                    offer.unused_since = None;
                     offer.passed_over_at = None;
                 } else if offer.range.end > end && offer.request.is_none() {
                     offer.passed_over_at.get_or_insert(now);
@@ -278,7 +277,7 @@ impl BroadcastState {
     /// full. A gap has its own timeout, and cannot wait.
     fn deferred_until(&self, fetch: &Fetch, id: &MemberId, next: u64) -> Option<Mono> {
         let delay = self.peers.get(id)?.round_trip.checked_sub(self.max_round_trip)?;
-        let (since, _) = fetch.offers.get(id)?.unused_since?;
+        let (since, _) = fetch.offers.get(id)?.waiting_since?;
 
         let stalled_at = since.max(fetch.delivered_at) + delay * SLOW_LINK_STALL;
         let until = stalled_at.min(since + delay * SLOW_LINK_TIMEOUT);

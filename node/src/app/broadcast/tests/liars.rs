@@ -445,6 +445,24 @@ fn trickle_delays_a_neighbour_behind_a_full_link_for_a_bounded_time() {
 }
 
 #[test]
+fn gaps_do_not_renew_the_wait_of_a_neighbour_behind_a_full_link() {
+    let (mut state, series_id) = (with_neighbours(1..3), series_of(9, 1));
+    let second = |n| Mono::from_nanos((1 + n * 1000) * MS);
+    let message = |n| body(&signed_message(series_id, n, b"drip"));
+    state.set_round_trip(&id(2), state.max_round_trip + Duration::from_secs(1));
+    feed(&mut state, second(0), [(1, range(series_id, 0..999)), (2, range(series_id, 0..999))]);
+
+    // The attacker sends every other broadcast, so the correct neighbour is asked for each gap.
+    let asked_for_all = (0..998).step_by(2).find(|&n| {
+        feed(&mut state, second(n), [(1, message(n + 1))]);
+        state.next_pull(second(n), &id(2)).expect("the gap is requested");
+        feed(&mut state, second(n), [(2, message(n))]);
+        state.next_pull(second(n), &id(2)).is_some()
+    });
+    assert_eq!(asked_for_all, Some(64));
+}
+
+#[test]
 fn expired_bodies_do_not_delay_another_offer() {
     let (mut state, series_id) = (with_neighbours(1..3), series_of(9, 1));
     let now = Mono::from_nanos(MS) + 10 * BROADCAST_RETENTION;
