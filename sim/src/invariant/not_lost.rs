@@ -34,8 +34,9 @@ impl Invariant for NotLost {
             if let Some((to, _)) = call.to.filter(|_| is_lost) {
                 let (flow, to) = (&loads.flows[call.flow], snapshot.world.index(&to));
 
-                // No response is shed before an eighth of its time has passed.
-                let has_waited = call.ended.since(call.began) >= flow.load.timeout / 8;
+                // A response is shed only after its handler, and an eighth of its time.
+                let has_waited =
+                    call.ended.since(call.began) >= flow.load.delay.max(flow.load.timeout / 8);
                 if !(has_waited && is_shed(snapshot, flow, to, call)) {
                     check(snapshot, "call", flow.from, to, findings);
                 }
