@@ -125,10 +125,11 @@ impl Fetch {
         self.offers.values().any(|offer| offer.range.start < first)
     }
 
-    /// Returns `true` if an outstanding request, even a failed one, covers `sequence`.
-    pub(super) fn is_requested(&self, sequence: u64) -> bool {
+    /// Returns `true` if an outstanding request, even a failed one, covers the `next` broadcast,
+    /// and no later one has arrived. A gap has its own timeout, and cannot wait.
+    pub(super) fn is_in_transit(&self, next: u64) -> bool {
         let mut requests = self.offers.values().filter_map(|offer| offer.request.as_ref());
-        requests.any(|(transfer, _)| transfer.range.contains(&sequence))
+        self.buffered.is_empty() && requests.any(|(transfer, _)| transfer.range.contains(&next))
     }
 
     /// Returns the start and the deadline of the lowest request that has not failed.

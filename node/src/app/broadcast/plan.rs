@@ -268,20 +268,23 @@ impl BroadcastState {
         }
 
         let overdue_at = fetch.lowest_pending().map(|(_, deadline)| deadline);
-        let deferred = fetch.offers.keys().filter_map(|id| self.deferred_until(fetch, id, next));
+        if !fetch.is_in_transit(next) {
+            return overdue_at;
+        }
+
+        let deferred = fetch.offers.keys().filter_map(|id| self.deferred_until(fetch, id));
         deferred.filter(|until| now < *until).chain(overdue_at).min()
     }
 
     /// Returns the time until which a neighbour behind a full link is not asked for a second copy
-    /// of `next`. The first copy is probably late for the same reason, and more would keep the link
-    /// full. A gap has its own timeout, and cannot wait.
-    fn deferred_until(&self, fetch: &Fetch, id: &MemberId, next: u64) -> Option<Mono> {
+    /// of a broadcast. The first copy is probably late for the same reason, and more would keep the
+    /// link full.
+    fn deferred_until(&self, fetch: &Fetch, id: &MemberId) -> Option<Mono> {
         let delay = self.peers.get(id)?.round_trip.checked_sub(self.max_round_trip)?;
         let (since, _) = fetch.offers.get(id)?.waiting_since?;
 
         let stalled_at = since.max(fetch.delivered_at) + delay * SLOW_LINK_STALL;
-        let until = stalled_at.min(since + delay * SLOW_LINK_TIMEOUT);
-        (fetch.buffered.is_empty() && fetch.is_requested(next)).then_some(until)
+        Some(stalled_at.min(since + delay * SLOW_LINK_TIMEOUT))
     }
 
     /// Selects a request that starts below all pending ones. Prefers an offer that was passed over,
@@ -290,6 +293,7 @@ impl BroadcastState {
     fn best_candidate(&self, now: Mono, fetch: &Fetch, next: u64) -> Option<Candidate> {
         let has_capacity = self.buffered_bytes < BROADCAST_WAITING_BYTES;
         let pending = fetch.lowest_pending();
+        let is_in_transit = fetch.is_in_transit(next);
 
         let idle = fetch.offers.iter().filter(|(_, offer)| offer.request.is_none());
         let candidates = idle.filter_map(|(id, offer)| {
@@ -298,7 +302,8 @@ impl BroadcastState {
             let is_lower = pending.is_none_or(|(start, _)| wanted.start < start);
             // A full buffer must not block the broadcasts that would allow it to drain.
             let fits = has_capacity || fetch.is_lowest(wanted.start);
-            let is_deferred = self.deferred_until(fetch, id, next).is_some_and(|until| now < until);
+            let is_deferred =
+                is_in_transit && self.deferred_until(fetch, id).is_some_and(|until| now < until);
             if wanted.is_empty() || !is_lower || !fits || is_deferred {
                 return None;
             }
