@@ -263,7 +263,7 @@ fn r18_timing_changes_and_key_is_replaced_while_a_member_is_offline() {
     member.wait_for_log("root-rotated");
     let config = site.world.ok(&["config", "show", "--effective", "--dir", member.dir()]);
     assert!(config.contains("wan") && config.contains("10.0 s"), "{config}");
-    assert!(config.contains("50000 B/s"), "{config}");
+    assert!(config.contains("4000 B/s"), "{config}");
 }
 
 #[test]

@@ -280,7 +280,7 @@ impl Requests {
             let Offer { want, advertised, .. } = offer;
 
             if let Some(pending) = self.pending.get_mut(&key) {
-                // Another peer was asked while this offer was waiting, and may withhold the records.
+                // Another peer was asked while this offer waited, and may withhold the records.
                 if pending.from != peer {
                     // Of two different offers by this peer, either may be the newer one.
                     let hash = pending.fallbacks.entry(peer).or_insert(advertised);
