@@ -173,10 +173,9 @@ fn metrics_reflect_crash_and_traffic() {
         "ifrit_accusations_made_total",
         "ifrit_accusations_received_total{outcome=\"accepted\"}",
     ] {
-        assert!(
-            all.iter().map(|f| value_of(f, name)).sum::<f64>() > 0.0,
-            "{name} is 0 in {all:#?}"
-        );
+        // A missed ping is counted only when its monitor stops waiting for a late response.
+        let total = || agents.iter().map(|(_, port)| value_of(&scrape(*port), name)).sum::<f64>();
+        wait_for(&format!("an agent counts {name}"), || (total() > 0.0).then_some(()));
     }
     // Requests are counted under their own `purpose` label.
     let [(first, port), (second, _)] = &agents[..] else { panic!("expected two agents") };

@@ -427,9 +427,9 @@ impl Target {
     }
 
     /// Returns `true` if a missed ping has not been counted, because it may still turn out to be
-    /// late.
+    /// late, or to have been dropped by a slow monitor's own socket.
     pub(super) fn has_uncounted_miss(&self) -> bool {
-        self.missed.is_some()
+        self.missed.is_some() || self.is_silent()
     }
 
     /// Returns `true` if no response is outstanding.

@@ -159,3 +159,13 @@ fn r1_longest_timeout_does_not_delay_the_accusation_beyond_its_bound() {
         assert!(time <= params.gossip_time + params.check_duration(), "{time:?}");
     }
 }
+
+#[test]
+fn slow_monitor_counts_the_missed_ping_of_a_crashed_member() {
+    let mut fixture = Fixture::new();
+    fixture.members.set_slowdown(2, false);
+    fixture.run_until(|_, steps| steps.iter().any(|(_, step)| matches!(step, Step::Accuse(_))));
+
+    fixture.monitor.update_targets(&fixture.members, &BTreeMap::new(), now(fixture.ms));
+    assert_eq!(fixture.monitor.lost_pings(), 1);
+}
