@@ -714,7 +714,7 @@ impl Params {
 
     /// Returns the time from a round of the first probe train to its counterpart in the second
     /// (R11).
-    fn train_interval(&self) -> Duration {
+    pub(crate) fn train_interval(&self) -> Duration {
         (self.patience + self.max_round_trip).max(self.probe_spacing * TRAIN_ROUNDS as u32)
     }
 

@@ -76,6 +76,8 @@ pub(crate) enum Phase {
     /// The members of the view have until this time to answer their first probes (R13).
     Probing {
         until: Mono,
+        /// Whether the phase has been extended for a slow path, which happens at most once.
+        is_extended: bool,
     },
     Joined {
         at: Mono,
@@ -202,7 +204,19 @@ impl Bootstrap {
 
     /// Gives the members of the view one probe train to answer, from the start of the last check.
     pub(crate) fn begin_probing(&mut self, last_start: Mono, params: &Params) {
-        self.phase = Phase::Probing { until: last_start + params.stretch(params.train_duration()) };
+        let until = last_start + params.stretch(params.train_duration());
+        self.phase = Phase::Probing { until, is_extended: false };
+    }
+
+    /// Extends the probing phase from one probe train to a whole liveness check, if the train has
+    /// ended.
+    pub(crate) fn extend_probing(&mut self, params: &Params, now: Mono) {
+        if let Phase::Probing { until, is_extended: false } = self.phase
+            && now >= until
+        {
+            let until = until + params.stretch(params.train_interval());
+            self.phase = Phase::Probing { until, is_extended: true };
+        }
     }
 
     /// Completes the join. Returns `true` if it is confirmed.
@@ -247,6 +261,11 @@ impl Bootstrap {
         let others = self.others.map(|others| others as usize).filter(|others| synced <= *others);
         let needed = others.map_or(self.required, |others| self.required.min(others / 2 + 1));
         synced >= needed
+    }
+
+    /// Returns `true` if `member` is a contact with which the view has been synced.
+    pub(crate) fn is_synced(&self, member: &MemberId) -> bool {
+        self.contacts.is_synced(member)
     }
 
     /// Returns the contacts that have a link.

@@ -52,8 +52,14 @@ impl Protocol {
             self.begin_probing(now);
         }
 
-        if let Phase::Probing { until } = self.bootstrap.phase() {
+        if let Phase::Probing { .. } = self.bootstrap.phase() {
             self.review_members();
+            if self.awaits_answer_from_contact() {
+                self.bootstrap.extend_probing(self.membership.params(), now);
+            }
+        }
+
+        if let Phase::Probing { until, .. } = self.bootstrap.phase() {
             if now < until && self.liveness.is_waiting(&self.membership) {
                 return Some(until);
             }
@@ -88,6 +94,13 @@ impl Protocol {
 
         // The real deadline is known only now that the checks are queued.
         self.bootstrap.begin_probing(self.liveness.backlog_ends(now), self.membership.params());
+    }
+
+    /// Returns `true` if a contact that has supplied its view has not answered a probe yet. That
+    /// answer is late rather than lost, and so may be those of the other members.
+    fn awaits_answer_from_contact(&self) -> bool {
+        let not_live = self.liveness.not_live();
+        self.links.peers().any(|peer| self.bootstrap.is_synced(peer) && not_live.contains(peer))
     }
 
     fn on_joined(&mut self, now: Mono) {

@@ -655,6 +655,23 @@ fn r9_newcomer_never_sees_previously_crashed_member_live() {
 }
 
 #[test]
+fn r9_newcomer_on_a_slow_path_sees_all_members_live_when_it_joins() {
+    for round_trip_ms in [100, 400, 800, 1500] {
+        let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(12, 1).rings(7) });
+        let newcomer = 12;
+        world.run_for(s(15));
+
+        world.net.conditions.member_delay[newcomer] = Duration::from_millis(round_trip_ms / 2);
+        world.set_seeds(newcomer, vec![1, 5]);
+        world.start(newcomer);
+        let has_joined = |world: &World| world.member(newcomer).view().joined();
+        assert!(world.run_until_condition(s(60), has_joined).is_some());
+
+        assert_eq!(world.member(newcomer).view().live(), 13, "{round_trip_ms} ms");
+    }
+}
+
+#[test]
 fn r9_member_with_dead_contacts_joins_via_inbound_links() {
     for seed in 1..=3 {
         let mut world = converged(8, 7, seed);
