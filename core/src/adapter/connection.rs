@@ -52,6 +52,7 @@ pub(super) struct Connection {
     pub(super) state: State,
     /// The time at which a link is read again after back-pressure. In other states, the timeout.
     pub(super) deadline: Option<Mono>,
+    opened: Mono,
     reader: Reader,
     writer: Writer,
     /// Whether the transport is still writing the last chunk.
@@ -64,11 +65,12 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn new(origin: Origin) -> Self {
+    pub(super) fn new(origin: Origin, opened: Mono) -> Self {
         Self {
             origin,
             state: State::Handshake,
             deadline: None,
+            opened,
             reader: Reader::default(),
             writer: Writer::default(),
             is_writing: false,
@@ -106,8 +108,10 @@ impl Connection {
     /// Returns `true` if the connection has just been offered to the peer, whose acceptance may be
     /// in flight.
     pub(super) fn expects_confirmation(&self, now: Mono, round_trip: Duration) -> bool {
-        // A candidate writes nothing but its offer.
-        self.is_candidate() && self.last_written.is_some_and(|at| now < at + round_trip)
+        // A candidate writes nothing but its offer. The handshake before it took at least one round
+        // trip.
+        let is_recent = |offered: Mono| now < offered + round_trip.max(offered.since(self.opened));
+        self.is_candidate() && self.last_written.is_some_and(is_recent)
     }
 
     /// Returns the peer's host if it has opened the connection, which is not a link yet.

@@ -283,7 +283,7 @@ impl StreamAdapter {
         {
             self.abort(evicted, LinkError::Busy);
         }
-        self.connections.insert(Origin::Accepted(host), self.handshake_deadline(now.mono))
+        self.connect(Origin::Accepted(host), now.mono)
     }
 
     /// Reports a completed handshake, in which the peer has proved that it holds the key of the
@@ -440,7 +440,7 @@ impl StreamAdapter {
     }
 
     fn connect(&mut self, origin: Origin, now: Mono) -> ConnectionId {
-        self.connections.insert(origin, self.handshake_deadline(now))
+        self.connections.insert(origin, now, self.handshake_deadline(now))
     }
 
     /// Allows a handshake as much time as the core allows a dial round, including the slowdown

@@ -19,11 +19,11 @@ pub(super) struct ConnectionTable {
 }
 
 impl ConnectionTable {
-    pub(super) fn insert(&mut self, origin: Origin, timeout: Mono) -> ConnectionId {
+    pub(super) fn insert(&mut self, origin: Origin, now: Mono, timeout: Mono) -> ConnectionId {
         let id = ConnectionId(self.next_id);
         self.next_id += 1;
 
-        let mut connection = Connection::new(origin);
+        let mut connection = Connection::new(origin, now);
         connection.deadline = Some(timeout);
         self.restore(id, connection);
         id

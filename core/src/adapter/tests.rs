@@ -254,16 +254,21 @@ fn simultaneous_dials_leave_one_link_and_lose_no_message() {
 
 #[test]
 fn cancelling_a_dial_closes_no_link_that_the_peer_has_accepted() {
-    for seed in 0..8 {
+    for seed in 0..16 {
+        let round_trip = Duration::from_millis(if seed < 8 { 0 } else { 400 });
         let mut world = World::pair(seed);
         world.reset_connections();
         world.send(2, 1, b"ping").unwrap();
+
+        // The handshakes of TCP and TLS take a round trip each.
+        world.now.mono = world.now.mono + round_trip * 2;
         while world.adapter(1).connections.link(id(2)).is_none() {
             assert!(world.deliver());
         }
         world.send(1, 2, b"pong").unwrap();
 
         // Member 1's acceptance is still in flight.
+        world.now.mono = world.now.mono + round_trip;
         let now = world.now.mono;
         world.adapter(2).disconnect(id(1), now);
         world.turn(2);

@@ -248,7 +248,9 @@ impl Link {
     /// Returns `true` for a dial whose confirmation may be in flight. The link is then already up
     /// at the peer's end.
     pub(super) fn expects_confirmation(&self, now: Instant, round_trip: Duration) -> bool {
-        matches!(self.stage, Stage::Unconfirmed { since } if now < since + round_trip)
+        // The handshake has measured the path, but a queue on it may still be growing.
+        let wait = round_trip.max(self.round_trip() * 2);
+        matches!(self.stage, Stage::Unconfirmed { since } if now < since + wait)
     }
 
     /// Marks the link as up, and returns the peer's certificate.

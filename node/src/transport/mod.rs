@@ -395,8 +395,8 @@ impl Transport {
     /// dials to it. A spare link takes over, because it is newer. Only the takeover and the
     /// termination of streams are reported.
     ///
-    /// A dial that has completed its handshake within the last `round_trip` continues, because the
-    /// peer may have sent messages on it.
+    /// A dial that has just completed its handshake continues, because the peer may have sent
+    /// messages on it. That lasts for at least `round_trip`, and longer on a slower path.
     pub(crate) fn abandon(
         &mut self,
         now: Now,

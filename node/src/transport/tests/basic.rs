@@ -141,9 +141,12 @@ fn simultaneous_dials_keep_lower_id_link_without_flapping() {
 
 #[test]
 fn abandoning_a_dial_closes_no_link_that_the_peer_has_accepted() {
-    for delay_ms in 0..12 {
+    // The second path is far slower than the transport is told to expect.
+    let delays = |scale: u32| (0..12).map(move |ms| (RTT * scale, ms * u64::from(scale)));
+    for (rtt, delay_ms) in delays(1).chain(delays(200)) {
         for is_mutual in [false, true] {
             let mut world = World::new(2);
+            world.rtt = rtt;
             world.dial(1, 2);
             if is_mutual {
                 world.dial(2, 1);
