@@ -77,6 +77,30 @@ fn requests_streams_and_broadcasts_work_under_loss() {
 }
 
 #[test]
+fn task_that_keeps_opening_streams_does_not_delay_a_departure() {
+    let mut net = crate::simulation(1);
+    net.set_delay(Duration::from_millis(10), Duration::from_millis(10));
+    let members = net.start(2, echo);
+
+    net.run(async {
+        // The tasks are staggered, so that some stream is always being finished.
+        for _ in 0..16 {
+            let (me, peer) = (members[0].clone(), members[1].id());
+            tokio::spawn(async move {
+                while let Ok(mut stream) = me.open_stream(peer).await {
+                    _ = stream.finish().await;
+                }
+            });
+            tokio::time::sleep(Duration::from_millis(3)).await;
+        }
+
+        let start = tokio::time::Instant::now();
+        members[0].leave().await.expect("no work is cut off");
+        assert!(start.elapsed() < Duration::from_secs(2), "{:?}", start.elapsed());
+    });
+}
+
+#[test]
 fn crash_aborts_tasks_and_restart_rejoins() {
     let ticks = Arc::new(AtomicUsize::new(0));
     let mut net = crate::simulation(2);

@@ -269,9 +269,12 @@ pub struct Unfinished {
     pub requests: usize,
     /// Number of outgoing requests that have no response yet. Counted only by the `Client`.
     pub outgoing_requests: usize,
-    /// Number of incoming streams that this member has not finished, and of finished streams whose
-    /// data has not been delivered.
+    /// Number of incoming streams that this member has not finished, or whose data has not been
+    /// delivered.
     pub streams: usize,
+    /// Number of outgoing streams that this member has finished, but whose data has not been
+    /// delivered.
+    pub outgoing_streams: usize,
     /// Number of handlers that are still running, and of the broadcasts and messages queued for
     /// them. Counted only by the `Client`.
     pub handlers: usize,
@@ -291,6 +294,7 @@ impl Unfinished {
             requests: self.requests + other.requests,
             outgoing_requests: self.outgoing_requests + other.outgoing_requests,
             streams: self.streams + other.streams,
+            outgoing_streams: self.outgoing_streams + other.outgoing_streams,
             handlers: self.handlers + other.handlers,
         }
     }
@@ -305,6 +309,7 @@ impl fmt::Display for Unfinished {
             ("unanswered requests", self.requests),
             ("own requests without a response", self.outgoing_requests),
             ("unfinished streams", self.streams),
+            ("own streams with undelivered data", self.outgoing_streams),
             ("unfinished handlers", self.handlers),
         ];
 

@@ -267,7 +267,8 @@ impl App {
         Unfinished {
             broadcasts: disseminator.broadcasts.unconfirmed(quorum),
             requests: incoming.unfinished() + outgoing.local(),
-            streams: messages.unfinished(),
+            streams: messages.unfinished_incoming(),
+            outgoing_streams: messages.unfinished_outgoing(),
             ..Unfinished::default()
         }
     }

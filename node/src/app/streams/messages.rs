@@ -114,15 +114,6 @@ impl AppStream {
     fn is_closed(&self) -> bool {
         self.sending == HalfState::Closed && self.receiving == HalfState::Closed
     }
-
-    /// Returns `true` if the stream counts towards [`MessageStreams::unfinished`].
-    fn is_unfinished(&self) -> bool {
-        match self.sending {
-            HalfState::Open => self.initiator == LinkUse::RemoteStream,
-            HalfState::Finishing => true,
-            HalfState::Stopped(_) | HalfState::Closed => false,
-        }
-    }
 }
 
 #[derive(Debug)]
@@ -686,11 +677,23 @@ impl MessageStreams {
         self.on_lost(id, StreamError::Lost, io);
     }
 
-    /// Returns the number of incoming streams that wait or whose sending half is open, and of
-    /// finished streams whose data has not been acknowledged.
-    pub(crate) fn unfinished(&self) -> usize {
-        let open = self.streams.values().filter(|stream| stream.is_unfinished()).count();
-        self.incoming.waiting() + open
+    /// Returns the number of incoming streams that wait, whose sending half is open, or whose data
+    /// has not been acknowledged.
+    pub(crate) fn unfinished_incoming(&self) -> usize {
+        let is_unfinished = |stream: &&AppStream| {
+            stream.initiator == LinkUse::RemoteStream
+                && matches!(stream.sending, HalfState::Open | HalfState::Finishing)
+        };
+        self.incoming.waiting() + self.streams.values().filter(is_unfinished).count()
+    }
+
+    /// Returns the number of finished outgoing streams whose data has not been acknowledged.
+    pub(crate) fn unfinished_outgoing(&self) -> usize {
+        let is_unfinished = |stream: &&AppStream| {
+            stream.initiator != LinkUse::RemoteStream
+                && matches!(stream.sending, HalfState::Finishing)
+        };
+        self.streams.values().filter(is_unfinished).count()
     }
 
     /// Fails all streams that could not be opened before their deadline.
