@@ -536,6 +536,29 @@ mod tests {
     }
 
     #[test]
+    fn r7_queued_offer_does_not_hide_a_newer_offer_of_the_same_peer() {
+        let members = world(&cluster(RINGS));
+        let mut out = Outbox::default();
+        let [correct, attacker] = [1, 2].map(id);
+        out.link_up(correct);
+        out.link_up(attacker);
+
+        // The first offer is still queued when the attacker is asked.
+        let mut requests = Requests::default();
+        let (older, newer) =
+            (offer(100, true), Offer { advertised: Some([2; 8]), ..offer(100, true) });
+        requests.add(correct, older, &members);
+        requests.add(attacker, offer(100, true), &members);
+        requests.take_next(attacker, &members, Mono(0));
+        requests.add(correct, newer, &members);
+        requests.flush(&members, &mut out, Mono(0));
+
+        // Without a hash, the peer is asked whichever records the attacker supplies.
+        let (_, pending) = requests.pending.first_key_value().unwrap();
+        assert_eq!(pending.fallbacks.get(&correct), Some(&None));
+    }
+
+    #[test]
     fn r23_colluding_neighbours_cannot_crowd_out_other_requests() {
         let members = world(&cluster(RINGS));
         let mut out = Outbox::default();
