@@ -543,6 +543,13 @@ impl Scenario {
             Start::Bootstrap => World::bootstrap(self.setup(seed, newcomers)),
         };
 
+        // Members on QUIC are still dialling when their views converge. On a narrow link, that
+        // would be a load that the scenario has not asked for.
+        let is_narrow = self.links.bandwidth.is_some() || !self.site.is_empty();
+        if self.start == Start::Converged && is_narrow {
+            world.run_until_condition(world.params().ping_interval(), World::all_linked);
+        }
+
         world.net.conditions.latency = self.links.latency;
         world.net.conditions.loss_ppm = ppm(self.links.loss);
         world.net.conditions.duplicate_ppm = ppm(self.links.duplicate);
