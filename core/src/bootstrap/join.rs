@@ -18,6 +18,7 @@ use crate::{
     MemberId, Mono, Rng,
     dissemination::{Requests, Sync},
     intake::Inboxes,
+    limits::PAUSE_SLOWDOWN_MAX,
     links::Links,
     membership::Membership,
     monitor::join_burst::BURST_GOSSIP_TIMES_MAX,
@@ -214,8 +215,8 @@ impl Bootstrap {
         if let Phase::Probing { until, is_extended: false } = self.phase
             && now >= until
         {
-            let until = until + params.stretch(params.train_interval());
-            self.phase = Phase::Probing { until, is_extended: true };
+            let pause = params.train_interval() * params.slowdown.min(PAUSE_SLOWDOWN_MAX);
+            self.phase = Phase::Probing { until: until + pause, is_extended: true };
         }
     }
 

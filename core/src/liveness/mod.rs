@@ -318,9 +318,10 @@ impl Liveness {
         &self.shared.not_live
     }
 
-    /// Returns `true` if any member is not live, although it has not left.
-    pub(crate) fn is_waiting(&self, members: &Membership) -> bool {
-        self.not_live().iter().filter_map(|id| members.by_id(id)).any(|peer| !peer.note.leaving())
+    /// Returns the members that are not live, and have not left.
+    pub(crate) fn awaited(&self, members: &Membership) -> impl Iterator<Item = &MemberId> {
+        let is_present = |id: &&_| members.by_id(id).is_some_and(|peer| !peer.note.leaving());
+        self.not_live().iter().filter(is_present)
     }
 
     /// Returns `true` if any member has neither passed nor failed its first check, and is not

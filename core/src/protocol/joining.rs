@@ -60,7 +60,7 @@ impl Protocol {
         }
 
         if let Phase::Probing { until, .. } = self.bootstrap.phase() {
-            if now < until && self.liveness.is_waiting(&self.membership) {
+            if now < until && self.liveness.awaited(&self.membership).next().is_some() {
                 return Some(until);
             }
             self.on_joined(now);
@@ -99,8 +99,8 @@ impl Protocol {
     /// Returns `true` if a contact that has supplied its view has not answered a probe yet. That
     /// answer is late rather than lost, and so may be those of the other members.
     fn awaits_answer_from_contact(&self) -> bool {
-        let not_live = self.liveness.not_live();
-        self.links.peers().any(|peer| self.bootstrap.is_synced(peer) && not_live.contains(peer))
+        let mut awaited = self.liveness.awaited(&self.membership);
+        awaited.any(|id| self.links.contains(id) && self.bootstrap.is_synced(id))
     }
 
     fn on_joined(&mut self, now: Mono) {
