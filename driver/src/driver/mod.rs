@@ -86,7 +86,6 @@ use ifrit_core::{Inbox, MemberId, Mono, Now};
 use ifrit_node::{
     Broadcast, CaRequest, CaResponse, CallError, Code, Event, Failure, Node, NodeEvent, NodeInput,
     NodeOutput, Notice, Problem, ProblemKind, ShutdownOutcome, ShutdownPhase, StreamError, Topic,
-    Unfinished,
 };
 use std::{
     pin::Pin,
@@ -909,10 +908,9 @@ impl<R: Runtime> Driver<R> {
             return;
         }
 
-        let mut unfinished = Unfinished::default();
+        let mut unfinished = self.mux.unfinished();
         unfinished.handlers = self.running_handlers();
         unfinished.outgoing_requests = self.requests.len();
-        unfinished.streams = self.mux.finishing();
         unfinished.broadcasts = self.pending_broadcasts.len();
         self.node.set_unfinished(unfinished);
     }

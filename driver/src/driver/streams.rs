@@ -14,7 +14,9 @@ use super::{
 use async_channel::Sender;
 use futures_channel::oneshot;
 use ifrit_core::{MemberId, Now};
-use ifrit_node::{Code, Node, Received, Sent, Stream, StreamError, StreamEvent, StreamId};
+use ifrit_node::{
+    Code, Node, Received, Sent, Stream, StreamError, StreamEvent, StreamId, Unfinished,
+};
 use std::{
     collections::BTreeMap,
     future::poll_fn,
@@ -32,6 +34,8 @@ const MESSAGE_OVERHEAD: usize = 4;
 /// Pending operations on a stream.
 #[derive(Default)]
 struct Waiters {
+    /// Whether the peer has opened the stream.
+    is_incoming: bool,
     send: Option<StreamReply<()>>,
     finish: Option<StreamReply<()>>,
     receive: Option<oneshot::Sender<Batch>>,
@@ -243,10 +247,16 @@ impl StreamMux {
         }
     }
 
-    /// Returns the number of streams that the node has yet to be told to finish. Takes O(streams)
-    /// time.
-    pub(crate) fn finishing(&self) -> usize {
-        self.streams.values().filter(|waiters| waiters.is_finishing).count()
+    /// Returns the streams that the node has yet to be told to finish. Takes O(streams) time.
+    pub(crate) fn unfinished(&self) -> Unfinished {
+        let mut unfinished = Unfinished::default();
+        for waiters in self.streams.values().filter(|waiters| waiters.is_finishing) {
+            match waiters.is_incoming {
+                true => unfinished.streams += 1,
+                false => unfinished.outgoing_streams += 1,
+            }
+        }
+        unfinished
     }
 
     /// Returns the number of running stream handlers.
@@ -313,7 +323,7 @@ impl StreamMux {
     }
 
     fn register(&mut self, id: StreamId, peer: MemberId, is_incoming: bool) -> StreamHalves {
-        self.streams.insert(id, Waiters::default());
+        self.streams.insert(id, Waiters { is_incoming, ..Waiters::default() });
         StreamHalf::pair(id, peer, is_incoming, &self.results)
     }
 
