@@ -545,8 +545,7 @@ impl Scenario {
 
         // Members on QUIC are still dialling when their views converge. On a narrow link, that
         // would be a load that the scenario has not asked for.
-        let is_narrow = self.links.bandwidth.is_some() || !self.site.is_empty();
-        if self.start == Start::Converged && is_narrow {
+        if self.start == Start::Converged && self.has_limited_links() {
             world.run_until_condition(world.params().ping_interval(), World::all_linked);
         }
 

@@ -35,7 +35,8 @@ const OFFERED_GAP_TIMEOUT: u32 = 4;
 /// the delay beyond the max round-trip time. A response can need two retransmissions.
 const SLOW_LINK_STALL: u32 = 4;
 /// Time after which that neighbour is asked despite deliveries, which an attacker may be trickling.
-/// Behind a queue of 2 s, this is two minutes, in which the backlog of a short outage passes.
+/// Behind a queue of 2 s, this is two minutes, in which the backlog of a short outage passes. A
+/// broadcast can wait twice.
 const SLOW_LINK_TIMEOUT: u32 = 64;
 
 /// A request that could be sent. The lowest candidate wins, so the order of the fields matters.
