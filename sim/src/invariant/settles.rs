@@ -2,7 +2,7 @@
 //! scenario has last stressed it, nothing remains of that stress, even behind a slow link.
 //!
 //! - Without a workload, the members send at most [`TRAFFIC_FACTOR`] times as much as before the
-//!   first stress.
+//!   first stress, in addition to the probes for members that stay down.
 //! - Each member sees exactly the running members as live.
 //! - No member is slowed down or has drained itself, and every problem that has opened since the
 //!   first stress has closed. Timeouts may be reported for as long as the scenario overloads their
@@ -14,9 +14,13 @@
 use super::{
     Findings, Invariant, isolation::may_wait_in_vain, lost::is_connected, recovery::MEMBERS_MAX,
 };
-use crate::world::{
-    loads::{CallKind, Flow, Workload},
-    snapshot::{MemberFacts, WorldSnapshot},
+use crate::{
+    wire::PROBE_LEN,
+    world::{
+        loads::{CallKind, Flow, Workload},
+        net::UDP_OVERHEAD,
+        snapshot::{MemberFacts, WorldSnapshot},
+    },
 };
 use core::time::Duration;
 use ifrit_core::{Mono, internals::VALUES_DELAY_REPORTED};
@@ -99,7 +103,7 @@ impl Settles {
         self.window = Some((snapshot.now(), sent(snapshot)));
         self.has_measured = true;
 
-        let limit = self.rate_before.max(IDLE_RATE) * TRAFFIC_FACTOR;
+        let limit = self.rate_before.max(IDLE_RATE) * TRAFFIC_FACTOR + healing_rate(snapshot);
         (rate > limit).then(|| format!("members send {rate:.0} B/s, instead of at most {limit:.0}"))
     }
 
@@ -180,6 +184,18 @@ fn is_due_to_load(snapshot: &WorldSnapshot<'_>, member: usize, problem: &Problem
 fn has_overdrawn_recently(snapshot: &WorldSnapshot<'_>, member: usize) -> bool {
     let paid = snapshot.truth.facts[member].values_overdrawn;
     paid.is_some_and(|paid| snapshot.now() <= paid + VALUES_DELAY_REPORTED)
+}
+
+/// Returns the bytes per second and running member that it takes to look for the crashed members
+/// (R9). In each round, a member is probed by its predecessors on two rings.
+fn healing_rate(snapshot: &WorldSnapshot<'_>) -> f64 {
+    let facts = &snapshot.truth.facts;
+    let crashed = (0..facts.len()).filter(|member| facts[*member].crashed.is_some());
+    let addrs: usize = crashed.map(|member| snapshot.world.advertised_addrs(member).len()).sum();
+
+    let bytes = 2 * addrs as u64 * (PROBE_LEN as u64 + UDP_OVERHEAD);
+    let running = snapshot.world.running().len().max(1);
+    bytes as f64 / snapshot.params.heal_period.as_secs_f64() / running as f64
 }
 
 /// Returns `true` if a member is absent on a transport without packets, on which looking for it

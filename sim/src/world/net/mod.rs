@@ -37,7 +37,7 @@ use std::collections::{BTreeMap, BTreeSet};
 // headers.
 
 /// Size of the UDP and IPv4 headers.
-const UDP_OVERHEAD: u64 = 28;
+pub(crate) const UDP_OVERHEAD: u64 = 28;
 /// Overhead of a packet that carries one datagram: a 32-byte ping takes 93 bytes.
 const DATAGRAM_OVERHEAD: u64 = 61;
 /// Size of an ACK-only packet.
