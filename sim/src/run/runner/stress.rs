@@ -76,16 +76,22 @@ impl Runner<'_> {
     }
 
     /// Records that a member pauses for `span`. A short pause makes no response late, and a long
-    /// one is like a crash.
+    /// one is like a crash until it ends.
     pub(super) fn record_pause(&mut self, member: usize, span: Duration) {
-        let RunState { world, params, .. } = &self.state;
-        if span <= params.slow_rtt() || span > params.congestion_memory() {
+        let RunState { world, params, truth, .. } = &self.state;
+        if span <= params.slow_rtt() {
             return;
         }
 
-        let previous = self.stalls.get(&member);
-        let is_repeated = previous.is_some_and(|it| world.now() < it.until + params.slow_rtt());
-        self.stalls.insert(member, Stall { until: world.now() + span, is_repeated });
+        // On a faulty path, even a longer interval between two pauses may bring no response.
+        let now = world.now();
+        let is_faulty = |observer| truth.history.excuse(observer, member, now).is_some();
+        let has_faulty_path = (0..world.len()).any(is_faulty);
+        let interval = if has_faulty_path { params.congestion_memory() } else { params.slow_rtt() };
+
+        let is_repeated = span <= params.congestion_memory()
+            && self.stalls.get(&member).is_some_and(|previous| now < previous.until + interval);
+        self.stalls.insert(member, Stall { until: now + span, is_repeated });
     }
 
     /// Records the stress of an action, which has affected `groups`.
