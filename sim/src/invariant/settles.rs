@@ -33,6 +33,9 @@ const TRAFFIC_FACTOR: f64 = 2.0;
 const IDLE_RATE: f64 = 500.0;
 /// Time over which the traffic is averaged. It covers an audit by every member.
 const WINDOW: Duration = Duration::from_secs(10);
+/// Time between two rounds of healing, in gossip times. It is repeated here, so that more frequent
+/// rounds cannot excuse their own traffic.
+const HEALING_GOSSIP_TIMES: u32 = 4;
 /// Time for which timeouts are still reported after the last one.
 const TIMEOUTS_REPORTED: Duration = Duration::from_secs(20);
 
@@ -195,7 +198,9 @@ fn healing_rate(snapshot: &WorldSnapshot<'_>) -> f64 {
 
     let bytes = 2 * addrs as u64 * (PROBE_LEN as u64 + UDP_OVERHEAD);
     let running = snapshot.world.running().len().max(1);
-    bytes as f64 / snapshot.params.heal_period.as_secs_f64() / running as f64
+    bytes as f64
+        / (snapshot.params.gossip_time * HEALING_GOSSIP_TIMES).as_secs_f64()
+        / running as f64
 }
 
 /// Returns `true` if a member is absent on a transport without packets, on which looking for it

@@ -80,6 +80,18 @@ fn r25_pauses_are_not_congestion() {
 }
 
 #[test]
+fn r25_pauses_amid_moderate_loss_are_not_congestion() {
+    let mut world = measured(1);
+    world.net.conditions.loss_ppm = 100_000;
+    for pause in [s(12), ms(1900), ms(1900), s(12), ms(1900)] {
+        (0..4).for_each(|member| _ = world.pause(member, pause));
+        world.run_for(pause + s(7));
+    }
+
+    assert_eq!(have_reported_congestion(&world), [].into());
+}
+
+#[test]
 fn r25_longer_route_ceases_to_be_congestion_and_is_reported_as_too_far() {
     let mut world = measured(1);
     delay(&mut world, &[0], ms(600));

@@ -4,7 +4,7 @@
 use super::{RunState, Runner, SECOND};
 use crate::{
     scenario::{Adversary, CallKind, NO_STRATEGY, ScenarioAction, Start},
-    world::Capacity,
+    world::{Capacity, snapshot::Excuse},
 };
 use core::time::Duration;
 use ifrit_core::Mono;
@@ -85,8 +85,11 @@ impl Runner<'_> {
 
         // On a faulty path, even a longer interval between two pauses may bring no response.
         let now = world.now();
-        let is_faulty = |observer| truth.history.excuse(observer, member, now).is_some();
-        let has_faulty_path = (0..world.len()).any(is_faulty);
+        let drops_packets = |observer: usize| {
+            let excuse = truth.history.excuse(observer, member, now);
+            matches!(excuse, Some(Excuse::Cut | Excuse::Loss | Excuse::Bursts))
+        };
+        let has_faulty_path = world.running().into_iter().any(drops_packets);
         let interval = if has_faulty_path { params.congestion_memory() } else { params.slow_rtt() };
 
         let is_repeated = span <= params.congestion_memory()
