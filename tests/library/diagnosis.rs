@@ -86,6 +86,25 @@ fn r1_packet_loss_is_no_longer_reported_30_s_after_its_end() {
 }
 
 #[test]
+fn r1_loss_stays_reported_although_quic_makes_up_for_most_of_it() {
+    let mut net = crate::simulation(1);
+    net.set_delay(Duration::from_micros(300), Duration::from_micros(300));
+    let members = net.start(5, member);
+
+    net.set_loss(0.25);
+    net.run_for(Duration::from_secs(120));
+
+    // The Prometheus alert needs a report in every minute.
+    for minute in 0..5 {
+        let is_reported = (0..60).fold(false, |is_reported, _| {
+            net.run_for(Duration::from_secs(1));
+            is_reported || is_open(&mut net, &members[0], ProblemKind::Lossy)
+        });
+        assert!(is_reported, "minute {minute}");
+    }
+}
+
+#[test]
 fn local_packet_loss_ends_with_the_last_peer() {
     let mut net = crate::simulation(1);
     let members = net.start(5, member);

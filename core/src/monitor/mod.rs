@@ -362,6 +362,9 @@ impl Monitor {
 
         if is_linked {
             let kind = if self.is_acked(id) { Kind::QuietPing } else { Kind::Ping };
+            if kind == Kind::Ping {
+                self.update_target(id, Target::request_pong);
+            }
             PingMethod::Datagram { kind, token }
         } else if has_packets {
             PingMethod::Probe
@@ -388,7 +391,7 @@ impl Monitor {
         now: Now,
         params: &Params,
     ) -> (bool, Option<Duration>) {
-        let ping = self.targets.get_mut(id).and_then(|target| target.take_ping(token));
+        let ping = self.update_target(id, |target| target.take_ping(token)).flatten();
         let Some(ping) = ping else { return (false, None) };
 
         let rtt = now.mono.since(ping.sent);
@@ -409,6 +412,8 @@ impl Monitor {
         params: &Params,
     ) -> bool {
         self.has_acks = true;
+        self.update_target(id, |target| target.check_pong(rtt, params, now.mono));
+
         let is_awaited = |target: &Target| !target.is_idle() || target.has_uncounted_miss();
         let is_response = self.targets.get(id).is_some_and(is_awaited)
             && self.on_link_response(id, rtt, now, params);

@@ -83,6 +83,17 @@ pub(super) struct Ping {
     pub(super) sent: Mono,
     /// Whether an acknowledgement has already counted as the response.
     pub(super) is_acked: bool,
+    pong: Pong,
+}
+
+/// What is known of the pong for a ping, before it arrives.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Pong {
+    Optional,
+    Requested,
+    /// The ping, or later data, has been acknowledged without the requested pong. The ping counts as
+    /// lost, unless the pong arrives before the next ping.
+    Overdue,
 }
 
 /// What a target's deadline has led to.
@@ -256,7 +267,7 @@ impl Target {
             }
         }
 
-        if self.missed.take().is_some() {
+        if self.missed.take().is_some() || self.is_pong_overdue() {
             self.record_ping(true);
         }
         self.send_ping(params, now.mono)
@@ -333,7 +344,7 @@ impl Target {
     // ---- pings and responses ----
 
     pub(super) fn on_ping(&mut self, token: u64, can_probe: bool, now: Mono) {
-        let ping = Some(Ping { token, sent: now, is_acked: false });
+        let ping = Some(Ping { token, sent: now, is_acked: false, pong: Pong::Optional });
         if self.is_silent() {
             self.retry = ping;
         } else {
@@ -345,10 +356,42 @@ impl Target {
         self.can_probe = can_probe;
     }
 
-    /// Removes and returns the ping with this token.
+    /// Records that the ping that has just been sent requests a pong.
+    pub(super) fn request_pong(&mut self) {
+        if let Some(ping) = self.ping.as_mut().filter(|_| self.silence.is_none()) {
+            ping.pong = Pong::Requested;
+        }
+    }
+
+    /// Records that a packet from `rtt` ago has been acknowledged. QUIC can make up for a lost
+    /// packet within the ping's timeout, so only a missing pong shows that loss.
+    pub(super) fn check_pong(&mut self, rtt: Duration, params: &Params, now: Mono) {
+        let is_timely = self.stage == Stage::Pinged && !self.is_silent();
+        let is_uncounted = (is_timely && params.cpu_slowdown == 1) || self.missed.is_some();
+
+        if let Some(ping) = &mut self.ping
+            && ping.pong == Pong::Requested
+            && ping.sent + rtt <= now
+            && is_uncounted
+        {
+            ping.pong = Pong::Overdue;
+            self.missed = None;
+        }
+    }
+
+    fn is_pong_overdue(&self) -> bool {
+        self.ping.is_some_and(|ping| ping.pong == Pong::Overdue)
+    }
+
+    /// Handles a pong. Removes and returns the ping with this token.
     pub(super) fn take_ping(&mut self, token: u64) -> Option<Ping> {
-        let mut pings = [&mut self.ping, &mut self.retry].into_iter();
-        pings.find_map(|ping| ping.take_if(|ping| ping.token == token))
+        let is_match = |ping: &mut Ping| ping.token == token;
+        let ping = self.ping.take_if(is_match).or_else(|| self.retry.take_if(is_match))?;
+
+        if ping.pong == Pong::Overdue {
+            self.record_ping(false);
+        }
+        Some(ping)
     }
 
     pub(super) fn on_acked(&mut self) {
@@ -368,8 +411,11 @@ impl Target {
             return;
         }
 
+        if !self.is_pong_overdue() {
+            self.record_ping(false);
+        }
+
         // The loss may have ended, and turns alone would take minutes to show that.
-        self.record_ping(false);
         if self.recent.is_lossy() {
             self.plan_sample(params, now.mono);
         }
