@@ -407,15 +407,12 @@ impl Target {
 
         let is_timely = self.silence.take().is_none();
         self.await_turn(params, now);
-        if !is_timely || params.cpu_slowdown > 1 {
+        if !is_timely || params.cpu_slowdown > 1 || self.is_pong_overdue() {
             return;
         }
 
-        if !self.is_pong_overdue() {
-            self.record_ping(false);
-        }
-
         // The loss may have ended, and turns alone would take minutes to show that.
+        self.record_ping(false);
         if self.recent.is_lossy() {
             self.plan_sample(params, now.mono);
         }

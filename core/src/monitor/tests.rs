@@ -169,3 +169,22 @@ fn slow_monitor_counts_the_missed_ping_of_a_crashed_member() {
     fixture.monitor.update_targets(&fixture.members, &BTreeMap::new(), now(fixture.ms));
     assert_eq!(fixture.monitor.lost_pings(), 1);
 }
+
+#[test]
+fn member_that_withholds_its_pongs_gets_no_extra_pings() {
+    let mut fixture = Fixture::new();
+    let (suspect, start) = (fixture.suspect, fixture.ms);
+    let interval_ms = fixture.members.params().ping_interval().as_millis() as u64;
+
+    // After one miss, all pings request pongs.
+    fixture.run_until(|_, steps| steps.len() == 2);
+    for _ in 0..40 {
+        let now = Now { mono: Mono((fixture.ms + 1) * 1_000_000), ..now(fixture.ms) };
+        fixture.monitor.update_target(&suspect, Target::request_pong);
+        fixture.monitor.on_acked(&suspect, Duration::ZERO, now, fixture.members.params());
+        fixture.run_until(|_, steps| !steps.is_empty());
+    }
+
+    assert!(fixture.monitor.recent_pings(&suspect).is_lossy());
+    assert!(fixture.ms - start >= 39 * interval_ms);
+}
