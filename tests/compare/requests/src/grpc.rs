@@ -144,6 +144,8 @@ fn tls(certs: &Certs) -> (Certificate, Identity) {
 
 pub async fn serve(bind: SocketAddr, tuning: Tuning, certs: &Certs) -> Result<SocketAddr> {
     let socket = tuning.socket()?;
+    // A path's address is fixed, and the previous run's connections may still be closing.
+    socket.set_reuseaddr(true)?;
     socket.bind(bind)?;
     let addr = socket.local_addr()?;
     let incoming = TcpListenerStream::new(socket.listen(1)?);
