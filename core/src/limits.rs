@@ -279,9 +279,9 @@ pub const WILL_EVERY: Duration = Duration::from_millis(50);
 /// Interval at which one will per member bypasses the rate limit (R21). Further wills are limited
 /// like any other note.
 pub(crate) const WILL_EXEMPT_EVERY: Duration = Duration::from_secs(600);
-/// Initial time for which a ring is disabled (R4). Doubles up to `RING_DISABLE_MAX`.
+/// Initial time before a note may re-enable a ring (R4). Doubles up to `RING_DISABLE_MAX`.
 pub const RING_DISABLE_MIN: Duration = Duration::from_secs(600);
-/// Maximum time for which a ring is disabled (R4).
+/// Maximum time before a note may re-enable a ring (R4).
 pub(crate) const RING_DISABLE_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Maximum number of consecutive new notes that a peer can trigger by skipping this member
 /// (R4). The second note covers the loss of the first while a partition heals.

@@ -16,8 +16,8 @@
 //!
 //! * An attacker's valid accusation is on a bad ring, and disables that ring. If valid accusations
 //!   have disabled as many rings as the tolerance allows, those rings are exactly the bad rings. No
-//!   further valid accusation can then re-enable one of them. A ring is re-enabled after 10 min, so
-//!   the attack costs one rebuttal per bad ring, and another each time the ring is re-enabled.
+//!   further valid accusation can then re-enable one of them. The attack therefore costs one
+//!   rebuttal per bad ring, and another each time the ring is re-enabled, at least 10 min later.
 //! * A victim with more bad rings than the tolerance rebuts once every half gossip time,
 //!   indefinitely.
 
@@ -327,12 +327,8 @@ impl LocalNote {
         if self.is_stale || self.draining.needs_note() {
             return Some(self.epochs.next_jump().map_or(allowed_at, |jump| allowed_at.max(jump)));
         }
-        if self.rings.due(now).is_some() {
-            return Some(allowed_at);
-        }
 
-        let deadline = self.rings.next().map_or(self.renew_at, |at| at.min(self.renew_at));
-        (deadline != Mono::NEVER).then_some(deadline.max(allowed_at))
+        (self.renew_at != Mono::NEVER).then_some(self.renew_at.max(allowed_at))
     }
 
     /// Creates the next note. The caller must sign, apply and disseminate it.
@@ -341,12 +337,7 @@ impl LocalNote {
         let rebutted = self.rebutted(members);
         let is_rebuttal = !rebutted.is_empty() || self.is_skipped_by_peer;
 
-        if rebutted.is_empty()
-            && let Some(index) = self.rings.due(now.mono)
-        {
-            mark!(R4RingBack);
-            self.rings.enable(index);
-        }
+        self.rings.enable_due(now.mono);
         for accusation in rebutted {
             self.rings.disable(accusation.ring, members, now.mono);
         }

@@ -3,8 +3,9 @@
 //! A valid accusation disables its ring. If the member has already disabled as many rings as it
 //! may, the oldest disabled ring is re-enabled first.
 //!
-//! A ring is re-enabled after 10 min. That delay doubles each time the same ring is disabled, up to
-//! 24 h.
+//! A ring stays disabled for at least 10 min. That delay doubles each time the same ring is
+//! disabled, up to 24 h. The next note after the delay re-enables the ring. No note is signed just
+//! for that, because all members that have rebutted after an outage would sign it at once.
 
 use crate::{
     Mono,
@@ -42,20 +43,12 @@ impl DisabledRings {
         self.mask.enabled(ring)
     }
 
-    /// Returns the time at which the next ring is re-enabled.
-    pub(super) fn next(&self) -> Option<Mono> {
-        self.disabled.iter().map(|disabled| disabled.until).min()
-    }
-
-    /// Returns the index of a disabled ring that is due to be re-enabled.
-    pub(super) fn due(&self, now: Mono) -> Option<usize> {
-        self.disabled.iter().position(|disabled| disabled.until <= now)
-    }
-
-    /// Re-enables the ring at `index` in the list of disabled rings.
-    pub(super) fn enable(&mut self, index: usize) {
-        let disabled = self.disabled.remove(index);
-        self.mask.enable(disabled.ring);
+    /// Re-enables the rings whose delay has elapsed.
+    pub(super) fn enable_due(&mut self, now: Mono) {
+        for due in self.disabled.extract_if(.., |disabled| disabled.until <= now) {
+            mark!(R4RingBack);
+            self.mask.enable(due.ring);
+        }
     }
 
     /// Disables the ring of a rebutted accusation. At the limit, re-enables the oldest one first.
@@ -66,7 +59,7 @@ impl DisabledRings {
 
         if self.disabled.len() >= limit(members) {
             mark!(R4Full);
-            self.enable(0);
+            self.mask.enable(self.disabled.remove(0).ring);
         }
 
         let times_disabled = self.times_disabled.entry(ring).or_insert(0);
@@ -100,11 +93,11 @@ mod tests {
 
         for delay in [RING_DISABLE_MIN, RING_DISABLE_MIN * 2] {
             rings.disable(RING, &members, now);
-            assert!(!rings.is_enabled(RING) && rings.due(now + delay / 2).is_none());
+            rings.enable_due(now + delay / 2);
+            assert!(!rings.is_enabled(RING));
 
             now = now + delay;
-            let entry = rings.due(now).expect("delay has elapsed");
-            rings.enable(entry);
+            rings.enable_due(now);
             assert!(rings.is_enabled(RING));
         }
     }

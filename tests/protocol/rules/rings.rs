@@ -39,6 +39,33 @@ fn notes(world: &World, member: usize) -> u64 {
 }
 
 #[test]
+fn r4_ring_is_reenabled_without_a_note_of_its_own() {
+    let (victim, ring) = (3, 2);
+    let lease = s(2000);
+    let mut setup = Setup::new(5, 1).rings(7);
+    setup.spec.lease = Some(lease);
+    let mut world = World::converged(setup);
+    let accuser = world.along(ring, victim, -1);
+    world.mark_byzantine(accuser);
+    let is_enabled = |world: &World| world.own_mask(victim).unwrap().enabled(ring);
+
+    world.accuse_to_all(accuser, victim, ring);
+    world.run_for(s(1));
+    let before = notes(&world, victim);
+
+    // The delay is ten minutes, but the lease is not renewed in its first half.
+    world.run_for(s(700));
+    assert_eq!((is_enabled(&world), notes(&world, victim)), (false, before));
+
+    world.run_for(lease * 3 / 4 - s(700));
+    assert_eq!((is_enabled(&world), notes(&world, victim)), (true, before + 1));
+
+    world.accuse_to_all(accuser, victim, ring);
+    world.run_for(s(1));
+    assert!(!is_enabled(&world));
+}
+
+#[test]
 fn r4_flapping_attacker_does_not_regain_its_ring() {
     let mut world = converged(20, 7, 1);
     let (victim, ring) = (3, 2);

@@ -107,8 +107,9 @@ fn mixed(seed: u64) -> String {
     let rings = rng.pick(&[5, 7, 11, 23]);
     let start = rng.pick(&["converged", "converged", "bootstrap"]);
     let preset = rng.pick(&["lan", "lan", "local"]);
-    // A few runs are long enough for disabled rings to be enabled again (R4).
-    let until = if rng.below(32) == 0 { 700 } else { 80 };
+    // A few runs outlast the timers of ten minutes.
+    let is_long = rng.below(32) == 0;
+    let until = if is_long { 700 } else { 80 };
     let mut text = format!(
         "format = 1\nname = \"generated-{seed}\"\nmembers = {members}\nseeds = [{seed}]\nuntil = \"{until}s\"\n\
          start = \"{start}\"\npreset = \"{preset}\"\n\n[cluster_params]\nmembers = {members}\nrings = {rings}\nepsilon = 0.001\n",
@@ -130,6 +131,10 @@ fn mixed(seed: u64) -> String {
     let budget = add_blind_spots(&mut rng, &mut text, members, rings, budget, &mut free);
     add_pauses(&mut rng, &mut text);
     add_rare_cases(&mut rng, &mut text, budget, free);
+    if is_long {
+        // The rebuttals after this partition re-enable the rings that are due (R4).
+        entry_at(&mut text, 680, "{ partition = { groups = [{ count = 1 }], for = \"5s\" } }");
+    }
     text
 }
 
