@@ -9,6 +9,8 @@ use ifrit_core::params::{ClusterSpec, Params, Preset};
 const START_S: u64 = 15;
 /// Time for which the cluster is observed once it must have settled.
 const TAIL_S: u64 = 25;
+/// The same for a few runs. A fault can start a timer of ten minutes at many members at once.
+const LONG_TAIL_S: u64 = 625;
 const SITE: &str = "{ group = \"site\" }";
 
 pub(super) fn sites(draft: &mut Draft) {
@@ -42,7 +44,8 @@ pub(super) fn sites(draft: &mut Draft) {
     }
 
     let settling_time = settling::bound(&Params::derive(&draft.cluster()));
-    draft.until_s = end + settling_time.as_secs() + TAIL_S;
+    let tail_s = if draft.rng.below(8) == 0 { LONG_TAIL_S } else { TAIL_S };
+    draft.until_s = end + settling_time.as_secs() + tail_s;
 }
 
 /// Adds links that are wide enough for `pairs` of members, often only just.
