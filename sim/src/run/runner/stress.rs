@@ -55,8 +55,8 @@ impl Runner<'_> {
         self.scenario.cpu.is_some() || self.is_tampered
     }
 
-    /// Returns `true` if injected latency, two attackers or stalled members, tampering or a limit
-    /// on CPU time can make the responses of several members late (R25).
+    /// Returns `true` if injected latency or reordering, two attackers or stalled members, tampering
+    /// or a limit on CPU time can make the responses of several members late (R25).
     fn delays_responses(&self) -> bool {
         let RunState { world, params, .. } = &self.state;
         let is_delaying = |member: &usize| {
@@ -69,7 +69,8 @@ impl Runner<'_> {
         let recently = Some(world.now() - SECOND * 2);
         let is_overloaded = |member| world.overloaded_at(member) >= recently;
 
-        self.disturbances.delay_variation() > params.slow_rtt()
+        let reordering = world.net.conditions.reordering_delay_max() * 2;
+        self.disturbances.delay_variation() + reordering > params.slow_rtt()
             || (0..world.len()).filter(is_delaying).count() >= 2
             || self.is_tampered
             || (0..world.len()).any(is_overloaded)

@@ -268,6 +268,14 @@ impl Conditions {
         draw(n) + extra + added
     }
 
+    /// Returns the longest time for which reordering holds a packet back.
+    pub(crate) fn reordering_delay_max(&self) -> Duration {
+        if self.reorder_ppm == 0 {
+            return Duration::ZERO;
+        }
+        self.latency.maximum() + self.latency.mean() * 2
+    }
+
     fn draw_latency(&self, source: usize, destination: usize, n: u64) -> Duration {
         self.latency.sample(self.rng.bits(Decision::Latency, source, destination, n))
     }
