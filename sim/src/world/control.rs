@@ -493,7 +493,9 @@ impl World {
         let signer = self.pki.signer(&self.scalar(node));
         let stats = AdversaryStats::default();
         self.processes[node].adversary = Some(Adversary { interceptor, signer, stats });
-        self.schedule.enqueue_for_any_generation(node, self.now(), EventKind::AdversaryWake);
+
+        // A later generation wakes its adversary when it starts.
+        self.schedule.enqueue(node, self.now(), EventKind::AdversaryWake);
     }
 
     /// Takes a member away from its adversary.

@@ -5,7 +5,7 @@ use super::{
     sum,
 };
 use ifrit_core::internals::TRAIN_ROUNDS;
-use ifrit_sim::World;
+use ifrit_sim::{Setup, World};
 use std::net::SocketAddr;
 
 #[test]
@@ -46,6 +46,16 @@ fn probe_flooder() {
     assert!(stats(&world).sent > 25_000);
     assert!(sum(&world, |counters| counters.signed) < 1000, "answers should be batched");
     assert_crash_detected(&mut world, 2);
+}
+
+#[test]
+fn attacker_that_starts_with_the_run_keeps_to_its_rate() {
+    let mut world = World::bootstrap(Setup::new(4, 1));
+    corrupt(&mut world, "probe-flooder", &[0], "rate = 1000");
+    world.run_for(s(5));
+
+    let sent = world.adversary_stats(0).sent;
+    assert!((3000..6000).contains(&sent), "{sent} messages in 5 s");
 }
 
 #[test]
