@@ -29,11 +29,15 @@ pub(super) struct Provoked {
     start: Option<(Mono, Totals)>,
 }
 
-/// Counters, summed over all correct members.
+/// Counters, summed over the members.
 #[derive(Clone, Copy, Debug, Default)]
 struct Totals {
+    /// Bytes that correct members have sent.
     bytes_sent: u64,
+    /// Records that correct members have accepted.
     records_accepted: u64,
+    /// Bytes that the scenario's attackers have injected as plain packets.
+    packets_injected: u64,
 }
 
 impl Invariant for Provoked {
@@ -93,7 +97,10 @@ impl Invariant for Provoked {
         let audits = per_member(named_in_alarms(snapshot)).min(members * cooldowns);
         let alarms = audits * 2.0 * PROBE_LEN as f64;
 
-        let shared = alarms + span * BASELINE_RATE + budget(reserve, RESERVE_RATE);
+        // Every probe gets an answer, which is no longer than the probe (R10).
+        let answers = per_member(after.packets_injected.saturating_sub(before.packets_injected));
+
+        let shared = alarms + answers + span * BASELINE_RATE + budget(reserve, RESERVE_RATE);
         let allowed = shared + attackers as f64 * served + records * RECORD_BYTES;
         let mean = per_member(after.bytes_sent.saturating_sub(before.bytes_sent));
         if mean > allowed {
@@ -105,7 +112,6 @@ impl Invariant for Provoked {
     }
 }
 
-/// Returns the total bytes sent and records accepted by all correct members.
 fn totals(snapshot: &WorldSnapshot<'_>) -> Totals {
     let members =
         (0..snapshot.world.len()).filter(|member| snapshot.correct_view(*member).is_some());
@@ -117,6 +123,9 @@ fn totals(snapshot: &WorldSnapshot<'_>) -> Totals {
         totals.bytes_sent += sent;
         totals.records_accepted += counters.new_records;
     }
+
+    let injected = |member| snapshot.world.adversary_stats(member).packet_bytes;
+    totals.packets_injected = (0..snapshot.world.len()).map(injected).sum();
     totals
 }
 

@@ -737,11 +737,15 @@ impl World {
 
     fn execute_adversary_action(&mut self, node: usize, action: AdversaryAction) {
         if let Some(adversary) = &mut self.processes[node].adversary {
-            match action {
+            match &action {
                 AdversaryAction::Effect(_) => adversary.stats.effects += 1,
-                AdversaryAction::Datagram(..)
-                | AdversaryAction::Frame(..)
-                | AdversaryAction::Packet(..) => adversary.stats.sent += 1,
+                AdversaryAction::Datagram(..) | AdversaryAction::Frame(..) => {
+                    adversary.stats.sent += 1
+                }
+                AdversaryAction::Packet(_, bytes) => {
+                    adversary.stats.sent += 1;
+                    adversary.stats.packet_bytes += bytes.len() as u64;
+                }
             }
         }
 
