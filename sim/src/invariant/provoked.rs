@@ -36,8 +36,8 @@ struct Totals {
     bytes_sent: u64,
     /// Records that correct members have accepted.
     records_accepted: u64,
-    /// Bytes that the scenario's attackers have injected as plain packets.
-    packets_injected: u64,
+    /// Bytes that the scenario's attackers have injected as probes.
+    probes_injected: u64,
 }
 
 impl Invariant for Provoked {
@@ -98,7 +98,7 @@ impl Invariant for Provoked {
         let alarms = audits * 2.0 * PROBE_LEN as f64;
 
         // Every probe gets an answer, which is no longer than the probe (R10).
-        let answers = per_member(after.packets_injected.saturating_sub(before.packets_injected));
+        let answers = per_member(after.probes_injected.saturating_sub(before.probes_injected));
 
         let shared = alarms + answers + span * BASELINE_RATE + budget(reserve, RESERVE_RATE);
         let allowed = shared + attackers as f64 * served + records * RECORD_BYTES;
@@ -124,8 +124,8 @@ fn totals(snapshot: &WorldSnapshot<'_>) -> Totals {
         totals.records_accepted += counters.new_records;
     }
 
-    let injected = |member| snapshot.world.adversary_stats(member).packet_bytes;
-    totals.packets_injected = (0..snapshot.world.len()).map(injected).sum();
+    let injected = |member| snapshot.world.adversary_stats(member).probe_bytes;
+    totals.probes_injected = (0..snapshot.world.len()).map(injected).sum();
     totals
 }
 

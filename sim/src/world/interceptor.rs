@@ -65,8 +65,8 @@ pub trait Interceptor: fmt::Debug + Send {
 pub struct AdversaryStats {
     /// Number of messages that the adversary sent itself.
     pub sent: u64,
-    /// Bytes in those of its messages that are plain UDP packets, such as probes.
-    pub packet_bytes: u64,
+    /// Bytes in the probes that the adversary sent itself as plain UDP packets.
+    pub probe_bytes: u64,
     /// Number of the member's outgoing messages that the adversary dropped.
     pub withheld: u64,
     /// Number of incoming messages that the adversary hid from its member.

@@ -11,7 +11,10 @@ use super::{
     schedule::Admission,
     state_machine::{StateMachine, member_of},
 };
-use crate::rng::{CounterRng, Decision};
+use crate::{
+    rng::{CounterRng, Decision},
+    wire::read_probe,
+};
 use core::{net::SocketAddr, time::Duration};
 use ifrit_core::{
     Action, Command, Input as CoreInput, Lane, LinkError, MemberId, Mono, Notification, Refused,
@@ -739,13 +742,13 @@ impl World {
         if let Some(adversary) = &mut self.processes[node].adversary {
             match &action {
                 AdversaryAction::Effect(_) => adversary.stats.effects += 1,
-                AdversaryAction::Datagram(..) | AdversaryAction::Frame(..) => {
-                    adversary.stats.sent += 1
-                }
-                AdversaryAction::Packet(_, bytes) => {
+                AdversaryAction::Packet(_, bytes) if read_probe(bytes).is_some() => {
                     adversary.stats.sent += 1;
-                    adversary.stats.packet_bytes += bytes.len() as u64;
+                    adversary.stats.probe_bytes += bytes.len() as u64;
                 }
+                AdversaryAction::Datagram(..)
+                | AdversaryAction::Frame(..)
+                | AdversaryAction::Packet(..) => adversary.stats.sent += 1,
             }
         }
 

@@ -65,7 +65,7 @@ fn stats(world: &World) -> AdversaryStats {
         AdversaryStats::default(),
         |all, one| AdversaryStats {
             sent: all.sent + one.sent,
-            packet_bytes: all.packet_bytes + one.packet_bytes,
+            probe_bytes: all.probe_bytes + one.probe_bytes,
             withheld: all.withheld + one.withheld,
             hidden: all.hidden + one.hidden,
             effects: all.effects + one.effects,
