@@ -131,7 +131,7 @@ fn mixed(seed: u64) -> String {
     let budget = add_blind_spots(&mut rng, &mut text, members, rings, budget, &mut free);
     add_pauses(&mut rng, &mut text);
     add_rare_cases(&mut rng, &mut text, budget, free);
-    if is_long {
+    if is_long && rng.below(2) == 0 {
         // The rebuttals after this partition re-enable the rings that are due (R4).
         entry_at(&mut text, 680, "{ partition = { groups = [{ count = 1 }], for = \"5s\" } }");
     }
