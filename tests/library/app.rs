@@ -512,7 +512,7 @@ fn run_loses_no_wake_up_of_a_large_join() {
 /// A year in steps of a millisecond would take hours.
 #[test]
 fn time_jumps_while_all_members_have_stopped() {
-    let year = Duration::from_secs(365 * 24 * 3600);
+    let year = Duration::from_hours(365 * 24);
     let (mut net, members) = joined(1, 2);
     net.run(members[0].stop()).expect("nothing is unfinished");
     net.crash(1);
@@ -547,6 +547,38 @@ fn timers_of_the_test_are_exact_and_those_of_a_member_nearly() {
 
     let slept = net.run(sleeper).expect("the task does not panic");
     assert!((777..=781).contains(&slept.as_millis()), "{slept:?}");
+}
+
+/// Packets arrive between the ticks of tokio's timers, so rounding errors would add up.
+#[test]
+fn interval_of_a_busy_member_keeps_to_the_simulated_clock() {
+    const POLL_INTERVAL: Duration = Duration::from_millis(4);
+
+    let mut net = crate::simulation(1);
+    let start = |builder: Builder<Virtual>| async {
+        let handlers = Handlers::new().on_request(|_, body| async { Ok(body) });
+        let client = builder.handlers(handlers).start().await?;
+        Ok::<_, StartError>((client, tokio::runtime::Handle::current()))
+    };
+    let members = net.start_with(2, &Grant::default(), start);
+    let [(member, runtime), (peer, _)] = &members[..] else { unreachable!() };
+    net.run_for(Duration::from_secs(1));
+
+    let (member, peer) = (member.clone(), peer.id());
+    let ticks = runtime.spawn(async move {
+        let period = Duration::from_millis(50);
+        let mut interval = tokio::time::interval(period);
+        let began = member.diagnostics().now().mono;
+
+        for tick in 0..=12_000 {
+            interval.tick().await;
+            let elapsed = member.diagnostics().now().mono.since(began);
+            assert!(elapsed.abs_diff(period * tick) <= POLL_INTERVAL, "tick {tick} at {elapsed:?}");
+            member.request(peer, "work").await.expect("the peer responds");
+        }
+    });
+    net.run_for(Duration::from_secs(600));
+    net.run(ticks).expect("every tick is on time");
 }
 
 #[test]

@@ -15,6 +15,7 @@ mod host;
 mod load;
 mod machine;
 pub(crate) mod panics;
+mod paused;
 mod process;
 mod runtime;
 mod service;
@@ -30,10 +31,7 @@ pub(super) use self::{
     process::ClientProcess,
     service::{GREETING, service},
 };
-pub(crate) use self::{
-    machine::Shared,
-    process::{TICK, advance, paused_runtime},
-};
+pub(crate) use self::{machine::Shared, paused::PausedRuntime, process::TICK};
 
 use futures_util::future::BoxFuture;
 use ifrit_driver::{Builder, Client};
