@@ -78,23 +78,25 @@ impl Drop for Program {
     }
 }
 
-/// Returns the path of an example binary, which `cargo test` builds along with the tests. Building
-/// it here would use different dependency features and force the next `cargo test` to recompile the
-/// dependencies.
+/// Asks Cargo for an example's binary. With `--workspace`, that is the one that `cargo test` has
+/// built.
 fn example(name: &str) -> PathBuf {
-    let test = std::env::current_exe().expect("test binary has a path");
-    let path = test
-        .ancestors()
-        .nth(2)
-        .expect("test binary is in target/debug/deps")
-        .join("examples")
-        .join(name);
-    assert!(
-        path.exists(),
-        "{} not found: build it with `cargo test --workspace --no-run`",
-        path.display()
-    );
-    path
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.args(["build", "--workspace", "--message-format=json", "--example", name]);
+
+    // Cargo sets these for the test. Build scripts watch them, and would run again.
+    for (name, _) in std::env::vars() {
+        if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") {
+            cargo.env_remove(name);
+        }
+    }
+
+    let output = cargo.output().expect("failed to run cargo");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+
+    let messages = serde_json::Deserializer::from_slice(&output.stdout).into_iter();
+    let executable = |message: serde_json::Value| Some(message["executable"].as_str()?.into());
+    messages.flatten().find_map(executable).expect("an example is an executable")
 }
 
 /// Checks that member `of` responds with its ID. Retries, because the first request after a restart
