@@ -19,13 +19,13 @@ jobs:
     timeout-minutes: 50
     # Root on Debian, with network namespaces, can run every test.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     strategy:
       fail-fast: false
       matrix:
         stages:
-          - format supply deploy lint versions compare crates no_std
+          - format supply deploy lint semver compare crates no_std
           - bugs
           - test layers slow
           - sims

@@ -19,7 +19,7 @@ jobs:
     timeout-minutes: 360
     # Root on Debian, with network namespaces, can run every test.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5
@@ -32,6 +32,9 @@ jobs:
         with:
           cache-on-failure: true
       - name: Install prerequisites
-        run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+        run: |
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          rustup component add clippy
+          rustup target add aarch64-unknown-linux-gnu aarch64-apple-darwin x86_64-pc-windows-msvc wasm32-unknown-unknown
       - name: Run the checks with a new seed
         run: bash .ci/long 30 "$GITHUB_RUN_NUMBER"
