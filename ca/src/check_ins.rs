@@ -22,7 +22,7 @@ use redb::{ReadableTable, WriteTransaction};
 use std::{collections::BTreeSet, time::Duration};
 
 /// Maximum time for which a member is assumed to be running without a check-in.
-const CHECK_IN_INTERVAL_MAX: Duration = Duration::from_secs(2 * 3600);
+const CHECK_IN_INTERVAL_MAX: Duration = Duration::from_hours(2);
 /// Grace period for late check-ins, which covers the DNS lookup, connection setup and response.
 const GRACE: Duration = Duration::from_secs(30);
 

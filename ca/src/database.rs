@@ -39,10 +39,10 @@ use std::{
 
 /// Default lifetime of a member certificate; see [`Ca::set_lifetime`]. A certificate never outlives
 /// the root.
-pub(crate) const MEMBER_VALIDITY: Duration = Duration::from_secs(365 * 86_400);
+pub(crate) const MEMBER_VALIDITY: Duration = Duration::from_hours(365 * 24);
 /// Default time after its expiry during which a certificate can still be renewed; see
 /// [`Ca::set_grace`]. It covers a long CA outage, or a host that was switched off.
-pub(crate) const RENEWAL_GRACE: Duration = Duration::from_secs(30 * 86_400);
+pub(crate) const RENEWAL_GRACE: Duration = Duration::from_hours(30 * 24);
 
 /// Lifetime of an ephemeral certificate in multiples of the max clock skew: 50 minutes by default.
 /// Members accept the certificate for one more max clock skew, so the CA can forget it within an
@@ -68,7 +68,7 @@ const VERIFY_INTERVAL: Duration = Duration::from_secs(60);
 const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
 /// Minimum time before the root's expiry at which the CA begins to warn. It begins earlier if the
 /// root's expiry already shortens new certificates.
-const ROOT_WARNING: Duration = Duration::from_secs(90 * 86_400);
+const ROOT_WARNING: Duration = Duration::from_hours(90 * 24);
 /// Interval between reviews, each of which repeats all warnings for the operator.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(86_400);
 /// Delay of a review after an event that may cause a warning. A review reads all certificates, and

@@ -24,7 +24,7 @@ const REQUEST_GAP_MAX: Duration = Duration::from_secs(6);
 /// Minimum interval between surveys, each of which may probe every member.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(2);
 /// Time after which a member that has not checked in is forgotten. It exceeds every deadline.
-const RETENTION: Duration = Duration::from_secs(3 * 3600);
+const RETENTION: Duration = Duration::from_hours(3);
 
 /// What the CA knows about a member, at its current address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

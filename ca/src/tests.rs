@@ -160,13 +160,14 @@ fn impostor_presenting_genuine_root_is_rejected() {
         let key = rustls_pki_types::PrivatePkcs8KeyDer::from(ifrit_node::internals::pkcs8(&key));
         (chain, key.into())
     };
-    let config = rustls::ServerConfig::builder_with_provider(
-        ifrit_node::internals::suites::default_provider().into(),
-    )
-    .with_protocol_versions(&[&rustls::version::TLS13])
-    .map(|builder| builder.with_no_client_auth().with_single_cert(leaf_and_root.0, leaf_and_root.1))
-    .expect("provider should support TLS 1.3")
-    .expect("key should match certificate");
+    let config =
+        rustls::ServerConfig::builder_with_provider(ifrit_node::internals::provider().into())
+            .with_protocol_versions(&[&rustls::version::TLS13])
+            .map(|builder| {
+                builder.with_no_client_auth().with_single_cert(leaf_and_root.0, leaf_and_root.1)
+            })
+            .expect("provider should support TLS 1.3")
+            .expect("key should match certificate");
     let listener = TcpListener::bind("127.0.0.1:0").expect("failed to bind");
     let ca = listener.local_addr().expect("listener is bound").to_string();
     let read = thread::spawn(move || {

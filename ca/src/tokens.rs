@@ -18,7 +18,7 @@ use std::{collections::BTreeMap, time::Duration};
 const LEEWAY: Duration = Duration::from_secs(60);
 /// Age at which a token is no longer fresh, whatever its expiry. Kubernetes replaces it within a
 /// day.
-const AGE_MAX: Duration = Duration::from_secs(25 * 3600);
+const AGE_MAX: Duration = Duration::from_hours(25);
 
 /// Admits the workloads whose tokens have certain claims.
 ///

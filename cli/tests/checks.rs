@@ -10,7 +10,7 @@ use std::{
     sync::Arc,
     thread,
 };
-use tokio_rustls::rustls::{self, pki_types::PrivateKeyDer};
+use tokio_rustls::rustls::{self, crypto::aws_lc_rs::default_provider, pki_types::PrivateKeyDer};
 
 fn agent(world: &World) -> Agent {
     let (ca, dir, mut command) = (Ca::init(world, "ca"), world.path("node"), ifrit());
@@ -92,7 +92,9 @@ fn https_check_verifies_the_certificate_unless_told_not_to() {
     )
     .unwrap();
     let key = PrivateKeyDer::Pkcs8(identity.signing_key.serialize_der().into());
-    let config = rustls::ServerConfig::builder_with_protocol_versions(&[&rustls::version::TLS12])
+    let config = rustls::ServerConfig::builder_with_provider(default_provider().into())
+        .with_protocol_versions(&[&rustls::version::TLS12])
+        .unwrap()
         .with_no_client_auth();
     let config = Arc::new(config.with_single_cert(vec![identity.cert.into()], key).unwrap());
     let (agent, url) = (agent(&world), format!("https://{}", listener.local_addr().unwrap()));

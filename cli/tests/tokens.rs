@@ -17,7 +17,7 @@ use std::{
     },
     thread,
 };
-use tokio_rustls::rustls::{self, pki_types::PrivateKeyDer};
+use tokio_rustls::rustls::{self, crypto::aws_lc_rs::default_provider, pki_types::PrivateKeyDer};
 
 fn key(n: u8) -> P256Signer {
     P256Signer::from_scalar(&[n; 32]).unwrap()
@@ -28,7 +28,10 @@ fn start_issuer(world: &World, current: Arc<AtomicU8>) -> String {
     let identity = rcgen::generate_simple_self_signed(["127.0.0.1".into()]).unwrap();
     fs::write(world.path("roots.pem"), pem("CERTIFICATE", identity.cert.der())).unwrap();
     let secret = PrivateKeyDer::Pkcs8(identity.signing_key.serialize_der().into());
-    let config = rustls::ServerConfig::builder().with_no_client_auth();
+    let config = rustls::ServerConfig::builder_with_provider(default_provider().into())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth();
     let config = Arc::new(config.with_single_cert(vec![identity.cert.into()], secret).unwrap());
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("https://{}", listener.local_addr().unwrap());

@@ -16,7 +16,6 @@ pub use crate::{
         authority::{CSR_MAX, ROOT_VALIDITY, SERVICE_NAME, backdated},
         identity::{fill_random, pkcs8},
         invite::{INVITE_MAX, INVITE_MEMBERS_MAX, SECRET_LEN, base32, parse_base32},
-        suites,
     },
     renewal::list_id,
     transport::provider,

@@ -80,8 +80,8 @@ impl CounterRng {
     /// Returns 32 random bytes.
     pub fn bytes(&self, class: Decision, source: usize, n: u64) -> [u8; 32] {
         let mut out = [0; 32];
-        for (i, chunk) in out.chunks_exact_mut(8).enumerate() {
-            chunk.copy_from_slice(&self.bits(class, source, i, n).to_le_bytes());
+        for (i, chunk) in out.as_chunks_mut().0.iter_mut().enumerate() {
+            *chunk = self.bits(class, source, i, n).to_le_bytes();
         }
         out
     }

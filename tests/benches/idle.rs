@@ -2,7 +2,6 @@
 //!
 //! `cargo bench --bench idle [-- MEMBERS [SECONDS] [smol]]`. The preset is `local`:
 //! each member sends four pings a second.
-#![expect(clippy::unwrap_used, reason = "benchmarks should panic at the point of failure")]
 
 use ifrit_ca::testing::cluster;
 use ifrit_driver::driver::Runtime;

@@ -4,7 +4,6 @@
 //! second member repeatedly starts from its data directory, joins, sends a request and stops. Runs
 //! on both drivers. Compare the last line of output with the line printed after the first 10 % of
 //! the cycles.
-#![expect(clippy::unwrap_used, reason = "benchmarks should panic at the point of failure")]
 
 use ifrit::Handlers;
 use ifrit_core::{

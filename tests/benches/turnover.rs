@@ -4,7 +4,6 @@
 //! replaced again and again. The cluster's lease is 32 s, so certificates last 10 s instead of 50
 //! minutes. Fails if a size in the last quarter of the run exceeds the same size in the first half
 //! by more than 50 %.
-#![expect(clippy::unwrap_used, reason = "benchmarks should panic at the point of failure")]
 
 use ifrit_ca as ca;
 use ifrit_core::{

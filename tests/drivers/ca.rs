@@ -10,7 +10,7 @@ use ifrit_driver::{
 };
 use ifrit_node::{internals::SERVICE_NAME, pki::generate_key};
 use rustls::{
-    ClientConfig, ClientConnection, RootCertStore, StreamOwned, crypto::ring::default_provider,
+    ClientConfig, ClientConnection, RootCertStore, StreamOwned, crypto::aws_lc_rs::default_provider,
 };
 use std::{
     io::{Read, Write},

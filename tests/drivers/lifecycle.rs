@@ -238,7 +238,7 @@ pub(crate) async fn set_certificate_accepts_only_own_renewal<D: Driver>() {
     let (id, key) = (identity.id(), identity.signer.clone());
     let member = D::builder().identity(identity).start().await.expect("member starts");
     let set = async |other: Identity| member.set_certificate(other.certificate.der()).await;
-    let long = Duration::from_secs(30 * 24 * 3600);
+    let long = Duration::from_hours(30 * 24);
     assert_eq!(set(cluster.issue(id, key.clone(), long)).await, Ok(()));
     let wrong = Err(ClientError::Invalid(Refused::WrongCertificate.to_string()));
     assert_eq!(set(cluster.identity()).await, wrong, "different member");

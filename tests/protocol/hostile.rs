@@ -1,5 +1,4 @@
 //! Robustness of correct members against Byzantine peers and unlucky timing, organised by rule.
-#![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
 use ifrit_core::{Action, Command, Input, Mono, Now, Protocol, Refused, internals::SUPPORTS};
 use ifrit_sim::{

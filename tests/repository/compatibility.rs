@@ -109,7 +109,7 @@ fn ca_database_keeps_members_revocations_and_invites() {
 
         let identity = load_identity(release.copy("member").path()).expect("identity loads");
         let csr = generate_csr(&identity.signer);
-        let later = written + Duration::from_secs(200 * 86_400);
+        let later = written + Duration::from_hours(200 * 24);
         let renewed = ca.renew(identity.certificate.der(), &csr, "test", later);
         assert!(!renewed.expect("member renews").is_duplicate);
     }

@@ -1,5 +1,4 @@
 //! Records simulated members and replays their traces.
-#![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
 use ifrit_core::{
     Action, Command, Config, Input, LocalIdentity, PersistedState, RngSeed, TAGS_MAX,

@@ -1,6 +1,5 @@
 //! Tests of the simulator itself, using a toy state machine instead of the protocol: time, loss,
 //! partitions, and link setup and teardown.
-#![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
 use ifrit_core::{
     Action, Command, DisconnectReason, Input, Lane, MemberId, Mono, Now, Persist, Refused,

@@ -1,7 +1,7 @@
 //! Draws the calls and their latency over the day, as SVG.
 
 use crate::history::{Call, History, Outcome, Phase, latencies, percentile};
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::{ops::RangeInclusive, time::Duration};
 
 /// Each point covers the calls that started within this time.
@@ -75,7 +75,7 @@ impl Chart<'_> {
         (LEFT + (RIGHT - LEFT) * time.div_duration_f64(self.end)).round()
     }
 
-    fn band(&self, index: usize, phase: &Phase) -> Markup {
+    fn band(&self, index: usize, phase: &Phase) -> Html {
         let left = self.x(phase.period.start);
         let width = (self.x(phase.period.end) - left).max(2.0);
         // Neighbouring labels would overlap on one line.
@@ -89,7 +89,7 @@ impl Chart<'_> {
         }
     }
 
-    fn panel(&self, panel: &Panel) -> Markup {
+    fn panel(&self, panel: &Panel) -> Html {
         let (lowest, highest) = (*panel.exponents.start(), *panel.exponents.end());
         let y = |value: f64| {
             let height = (value.log10() - f64::from(lowest)) / f64::from(highest - lowest);
@@ -135,7 +135,7 @@ impl Chart<'_> {
         path
     }
 
-    fn time_axis(&self) -> Markup {
+    fn time_axis(&self) -> Html {
         html! {
             @for minute in 0..=self.end.as_secs() / 60 {
                 text x=(self.x(Duration::from_secs(minute * 60))) y=(HEIGHT - 27.0) text-anchor="middle" {

@@ -23,9 +23,9 @@ use std::{
 
 const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/prometheus/alerts.yml");
 /// Maximum time for an alert to fire or to clear. The longest period in a rule is five minutes.
-const PATIENCE: Duration = Duration::from_secs(8 * 60);
+const PATIENCE: Duration = Duration::from_mins(8);
 /// Time for which alerts are watched after a rolling restart. Longer than the `for` of any rule.
-const AFTERMATH: Duration = Duration::from_secs(6 * 60);
+const AFTERMATH: Duration = Duration::from_mins(6);
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The agents run on the first hosts, and the next one is for an attacker or a newcomer.

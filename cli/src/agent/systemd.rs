@@ -7,7 +7,6 @@ use ifrit::{
 };
 use sd_notify::NotifyState;
 use std::{
-    convert::Infallible,
     sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -54,7 +53,7 @@ pub(crate) fn waiting(status: &str) {
 }
 
 /// Stands in for [`report_status`] until the member has started, which may take any time.
-pub(crate) async fn report_until_started(began: Instant) -> Infallible {
+pub(crate) async fn report_until_started(began: Instant) -> ! {
     sleep_until(began + START_TIMEOUT).await;
     *stage() = Stage::Ready;
     send(&[NotifyState::Ready]);

@@ -21,7 +21,6 @@ use hyper_util::{
 };
 use ifrit_ca::internals::{ConnectionLimiter, ConnectionPermit};
 use std::{
-    convert::Infallible,
     io,
     net::{IpAddr, Ipv4Addr, SocketAddr},
     pin::{Pin, pin},
@@ -226,7 +225,7 @@ async fn converse(
 
         // A stalled body must not protect the connection. A handler drops the body once it has read
         // it.
-        let (reading, read) = oneshot::channel::<Infallible>();
+        let (reading, read) = oneshot::channel::<!>();
         let reading = (!request.body().is_end_stream()).then_some(reading);
         let request = request.map(|body| with_guard(body, reading));
 
@@ -247,7 +246,7 @@ async fn converse(
         headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
 
         // An event stream must not count as idle.
-        Ok::<_, Infallible>(response.map(|body| with_guard(body, busy)))
+        Ok::<_, !>(response.map(|body| with_guard(body, busy)))
     });
 
     let stream = WriteTimeout { stream, timeout: policy.idle_timeout, stalled: None };

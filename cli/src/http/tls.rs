@@ -8,7 +8,7 @@ use tokio_rustls::{
     rustls::{
         ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
         client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-        crypto::ring::default_provider,
+        crypto::aws_lc_rs::default_provider,
         pki_types::{CertificateDer, ServerName, UnixTime},
     },
 };

@@ -82,12 +82,12 @@ fn shared_container_address_triggers_advertise_hint() {
     for container in &containers {
         site.join_with(container.on(&ifrit()), &[]);
     }
-    for agent in 0..3 {
-        site.agents[agent].wait_for_log("--advertise");
+    for agent in &site.agents {
+        agent.wait_for_log("--advertise");
     }
-    for agent in 1..3 {
-        let joined = site.agents[agent].process.output()[1].contains("joined");
-        assert!(!joined, "{:#?}", site.agents[agent].process.output());
+    for agent in &site.agents[1..] {
+        let output = agent.process.output();
+        assert!(!output[1].contains("joined"), "{output:#?}");
     }
     for (host, container) in containers.iter().enumerate() {
         site.stop(host);

@@ -315,8 +315,8 @@ fn digest<I: Ids + ?Sized>(ids: &I, entries: &[Entry], depth: u8) -> Hash {
 
 fn hash_bucket<I: Ids + ?Sized>(ids: &I, entries: &[Entry]) -> Hash {
     let mut parts: [&[u8]; 2 * BUCKET] = [&[]; 2 * BUCKET];
-    for (pair, entry) in parts.chunks_exact_mut(2).zip(entries) {
-        pair.copy_from_slice(&[&ids.id(entry.index).0, &entry.leaf]);
+    for (pair, entry) in parts.as_chunks_mut().0.iter_mut().zip(entries) {
+        *pair = [&ids.id(entry.index).0[..], &entry.leaf];
     }
     hash(HASH_BUCKET, &parts)
 }

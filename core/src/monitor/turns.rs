@@ -75,8 +75,8 @@ mod tests {
 
             let first = turns[0].since(now.mono);
             prop_assert!(first >= params.max_round_trip && first < params.max_round_trip + params.ping_period);
-            for pair in turns.windows(2) {
-                prop_assert_eq!(pair[1].since(pair[0]), params.ping_period);
+            for [a, b] in turns.array_windows() {
+                prop_assert_eq!(b.since(*a), params.ping_period);
             }
             prop_assert_eq!(next_turn(&params, &id, enabled, enabled, now), turns[0]);
         }

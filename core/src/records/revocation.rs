@@ -272,7 +272,7 @@ fn check_canonical(body: &[u8]) -> Option<()> {
     let entries = reader.take(count * ENTRY_LEN)?;
     let succession = reader.rest();
 
-    let is_sorted = entries.chunks_exact(ENTRY_LEN).is_sorted_by(|a, b| a[..32] < b[..32]);
+    let is_sorted = entries.as_chunks::<ENTRY_LEN>().0.is_sorted_by(|a, b| a[..32] < b[..32]);
     let succession_lens = if body[0] == BODY_VERSION { 0..=0 } else { 1..=BUNDLE_MAX };
     let is_valid = sequence > 0
         && count <= REVOKED_MAX

@@ -13,7 +13,6 @@ use crate::{
     store::KnownAddresses,
 };
 use choice::Choice;
-use futures_util::FutureExt;
 use ifrit_core::ADDRS_MAX;
 use ifrit_node::{Node, internals::own_addrs};
 use std::{
@@ -119,8 +118,7 @@ impl AutoAddress {
 
         let save = move || known.save(&machine, &dir).map(|()| Saved { dir, known });
 
-        // Without the box, Rust 1.90 cannot prove that the future is `Send`.
-        match runtime.spawn_blocking(save).boxed().await {
+        match runtime.spawn_blocking(save).await {
             Some(Ok(saved)) => self.targets().saved = Some(saved),
             Some(Err(error)) => tracing::debug!(%error, "failed to save the proven addresses"),
             None => {}

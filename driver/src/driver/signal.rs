@@ -1,14 +1,14 @@
 //! A signal that fires once, and that any number of tasks can await.
 
 use async_channel::{Receiver, Sender};
-use std::{convert::Infallible, sync::Arc};
+use std::sync::Arc;
 
 /// Fires its [`Signal`] when it is used or dropped.
 #[derive(Debug)]
-pub(crate) struct Trigger(Sender<Infallible>);
+pub(crate) struct Trigger(Sender<!>);
 
 #[derive(Clone, Debug)]
-pub(crate) struct Signal(Arc<Receiver<Infallible>>);
+pub(crate) struct Signal(Arc<Receiver<!>>);
 
 pub(crate) fn signal() -> (Trigger, Signal) {
     let (sender, receiver) = async_channel::bounded(1);

@@ -7,7 +7,6 @@ use super::{
 };
 use crate::internals::dialable;
 use async_channel::{Receiver, Sender};
-use futures_util::FutureExt;
 use ifrit_core::MemberId;
 use ifrit_node::internals::canonical;
 use std::{
@@ -155,8 +154,7 @@ impl Lookups {
             let runtime = tasks.runtime.clone();
             let results = tasks.results.clone();
             tasks.spawn(async move {
-                // Without the box, Rust 1.90 cannot prove that the future is `Send`.
-                let result = runtime.spawn_lookup(in_span(look_up)).boxed().await;
+                let result = runtime.spawn_lookup(in_span(look_up)).await;
                 let result = result.unwrap_or_else(|| Err("the lookup was cancelled".to_owned()));
 
                 // The result is not needed if the event loop has exited.

@@ -198,10 +198,10 @@ fn current_root(chain: &[CertificateDer<'_>], fingerprint: &Hash) -> Option<Root
     let (first, older) = chain.split_first()?;
     let current = Root::parse(first, &RingVerifier).ok()?;
 
-    let mut lineage = older.chunks_exact(2).take(LINEAGE_MAX + 1);
+    let mut lineage = older.as_chunks().0.iter().take(LINEAGE_MAX + 1);
     let mut root = current.clone();
     while root.fingerprint != *fingerprint {
-        let [cross, former] = lineage.next()? else { return None };
+        let [cross, former] = lineage.next()?;
         let former = Root::parse(former, &RingVerifier).ok()?;
         root.with_former(former.clone(), cross, &RingVerifier).ok()?;
         root = former;

@@ -6,12 +6,17 @@ pub(crate) mod identity;
 pub(crate) mod invite;
 pub(crate) mod verifier;
 
-#[cfg(not(any(feature = "rustls-ring", feature = "rustls-aws-lc-rs")))]
-compile_error!("enable the feature `rustls-ring` or `rustls-aws-lc-rs`");
-#[cfg(all(feature = "rustls-aws-lc-rs", not(feature = "rustls-ring")))]
-pub use rustls::crypto::aws_lc_rs as suites;
-#[cfg(feature = "rustls-ring")]
-pub use rustls::crypto::ring as suites;
+cfg_select! {
+    feature = "rustls-aws-lc-rs" => {
+        pub(crate) use rustls::crypto::aws_lc_rs as suites;
+    }
+    feature = "rustls-ring" => {
+        pub(crate) use rustls::crypto::ring as suites;
+    }
+    _ => {
+        compile_error!("enable the feature `rustls-aws-lc-rs` or `rustls-ring`");
+    }
+}
 
 pub use self::{
     authority::{Authority, AuthorityError, CsrError, generate_csr, requested_key},

@@ -305,11 +305,9 @@ struct UsedTokens {
 
 impl UsedTokens {
     fn contains(&mut self, from: SocketAddr, id: ConnectionId, now: Mono) -> bool {
-        while let Some((used_at, token)) = self.by_age.front()
-            && now.since(*used_at) > RETRY_TOKEN_LIFETIME
-        {
-            self.used.remove(token);
-            self.by_age.pop_front();
+        let has_expired = |(used_at, _): &mut (Mono, _)| now.since(*used_at) > RETRY_TOKEN_LIFETIME;
+        while let Some((_, token)) = self.by_age.pop_front_if(has_expired) {
+            self.used.remove(&token);
         }
 
         self.used.contains(&(from, id))

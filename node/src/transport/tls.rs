@@ -247,7 +247,9 @@ fn owned(certificate: &[u8]) -> CertificateDer<'static> {
 
 /// Returns a provider with a single cipher suite and key exchange group. All members support both,
 /// and an attacker cannot force a downgrade.
-#[allow(deprecated, reason = "newer rustls warns about key exchanges that are replaced here")]
+///
+/// The key exchange is not post-quantum: `X25519MLKEM768` would add 2.3 kB to every handshake.
+#[allow(deprecated, reason = "ring lacks a post-quantum key exchange, which members do not use")]
 pub fn provider() -> CryptoProvider {
     CryptoProvider {
         cipher_suites: vec![suites::cipher_suite::TLS13_AES_128_GCM_SHA256],

@@ -10,7 +10,7 @@ pub type Param = (&'static str, &'static str, &'static str);
 /// Shortest interval at which a strategy acts.
 const INTERVAL_MIN: Duration = Duration::from_micros(100);
 /// Longer than any run, and short enough to be added to any time.
-const DURATION_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
+const DURATION_MAX: Duration = Duration::from_hours(100 * 365 * 24);
 
 impl StrategyInput<'_> {
     /// Returns the scenario's value for `key`, or else its default.

@@ -12,7 +12,7 @@ use crate::{
         playback::{Playback, ViewLog},
     },
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::{collections::BTreeSet, fmt::Write as _};
 
 /// Height of a plot.
@@ -21,7 +21,7 @@ const PLOT: f64 = 90.0;
 const GAP: f64 = 56.0;
 
 /// Plots the events, the calls, the view sizes, the wrong pairs and the traffic on one time axis.
-pub(super) fn charts(trace: &Trace) -> Markup {
+pub(super) fn charts(trace: &Trace) -> Html {
     let samples = &trace.samples;
     let operations = Vec::from_iter(words::operations(trace).map(|(operation, _)| operation));
 
@@ -62,7 +62,7 @@ pub(super) fn charts(trace: &Trace) -> Markup {
 }
 
 /// Plots the size of each recorded view.
-pub(super) fn recorded_views(playback: &Playback) -> Markup {
+pub(super) fn recorded_views(playback: &Playback) -> Html {
     let top = 30.0;
     let scale = Scale {
         from: 0.0,
@@ -105,7 +105,7 @@ fn view_sizes(view: &ViewLog) -> Points {
 }
 
 /// Plots the failures per second on top of the successes.
-fn outcomes(samples: &[Sample], operation: Operation, time: Scale, top: f64) -> Markup {
+fn outcomes(samples: &[Sample], operation: Operation, time: Scale, top: f64) -> Html {
     let succeeded = rates(samples, |sample| sample.rates(operation).succeeded);
     let all =
         rates(samples, |sample| sample.rates(operation).succeeded + sample.rates(operation).failed);
@@ -120,7 +120,7 @@ fn outcomes(samples: &[Sample], operation: Operation, time: Scale, top: f64) -> 
     }
 }
 
-fn latency(samples: &[Sample], operation: Operation, time: Scale, top: f64) -> Markup {
+fn latency(samples: &[Sample], operation: Operation, time: Scale, top: f64) -> Html {
     let latencies = || samples.iter().filter_map(|sample| sample.rates(operation).latency);
     let most = latencies().map(|latency| latency.p99_ms).fold(1.0, f64::max);
     let least = latencies().map(|latency| latency.p50_ms).fold(most, f64::min);
@@ -150,7 +150,7 @@ fn latency(samples: &[Sample], operation: Operation, time: Scale, top: f64) -> M
     }
 }
 
-fn views(samples: &[Sample], time: Scale, top: f64) -> Markup {
+fn views(samples: &[Sample], time: Scale, top: f64) -> Html {
     let scale = view_scale(samples, top + PLOT, top);
     let line = |value: fn(&Sample) -> f64| steps(&levels(samples, value), time, scale);
     let low = levels(samples, |sample| sample.view.min.into());
@@ -171,7 +171,7 @@ fn all_wrong(sample: &Sample) -> f64 {
     sample.wrong as f64 + sample.excused as f64
 }
 
-fn wrong_pairs(samples: &[Sample], time: Scale, top: f64) -> Markup {
+fn wrong_pairs(samples: &[Sample], time: Scale, top: f64) -> Html {
     let most = samples.iter().map(all_wrong).fold(0.0, f64::max);
     let scale = Scale { from: 0.0, to: nice(most.max(4.0)), start: top + PLOT, end: top };
     let wrong = levels(samples, |sample| sample.wrong as f64);
@@ -211,7 +211,7 @@ fn view_scale(samples: &[Sample], bottom: f64, top: f64) -> Scale {
     Scale { from: from.max(0.0), to: high + margin, start: bottom, end: top }
 }
 
-fn traffic(samples: &[Sample], time: Scale, top: f64) -> Markup {
+fn traffic(samples: &[Sample], time: Scale, top: f64) -> Html {
     let rates_of = |field: fn(&Sample) -> f64| samples.iter().map(field).filter(|rate| *rate > 0.0);
     let most = rates_of(|sample| sample.bytes.max).fold(10.0, f64::max);
     let least = rates_of(|sample| sample.bytes.mean).fold(most, f64::min);
@@ -234,7 +234,7 @@ fn log_scale(least: f64, most: f64, bottom: f64, top: f64) -> Scale {
 }
 
 /// Renders a legend entry: a swatch and its label.
-fn key(class: &str, meaning: &str) -> Markup {
+fn key(class: &str, meaning: &str) -> Html {
     let is_area = matches!(class, "spread" | "wrong" | "excused");
     html! {
         span.key {

@@ -25,7 +25,7 @@ use crate::{
     numbers,
     trace::{ExplainedFailure, Trace, playback::Playback},
 };
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 
 const STYLE: &str = include_str!("style.css");
 /// Forbids the page to load or send anything.
@@ -106,7 +106,7 @@ fn opening(sentences: &[Sentence]) -> f64 {
     largest.map_or(0.0, |sentence| sentence.best_s)
 }
 
-fn document(title: &str, body: &Markup, scripts: &Markup) -> String {
+fn document(title: &str, body: &Html, scripts: &Html) -> String {
     let page = html! {
         (DOCTYPE)
         html lang="en" {
@@ -116,7 +116,7 @@ fn document(title: &str, body: &Markup, scripts: &Markup) -> String {
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 meta name="color-scheme" content="light dark";
                 title { (title) }
-                style { (PreEscaped(STYLE)) }
+                style { (Html::from_already_escaped_const(STYLE)) }
             }
             body { main { (body) } (scripts) }
         }
@@ -124,7 +124,7 @@ fn document(title: &str, body: &Markup, scripts: &Markup) -> String {
     page.into_string()
 }
 
-fn explanation(trace: &Trace, explanation: &ExplainedFailure) -> Markup {
+fn explanation(trace: &Trace, explanation: &ExplainedFailure) -> Html {
     html! {
         p { strong { (words::violation(&explanation.witness)) } }
         @for (heading, items) in words::explanation(trace, explanation) {
@@ -135,7 +135,7 @@ fn explanation(trace: &Trace, explanation: &ExplainedFailure) -> Markup {
 }
 
 /// Lists sentences in order of time, each with a link into the replay.
-fn story(mut sentences: Vec<Sentence>, playback: &Playback) -> Markup {
+fn story(mut sentences: Vec<Sentence>, playback: &Playback) -> Html {
     sentences.sort_by(|a, b| a.from_s.total_cmp(&b.from_s));
     let omitted = sentences.len().saturating_sub(SENTENCES_MAX);
     sentences.truncate(SENTENCES_MAX);
@@ -172,7 +172,7 @@ fn story(mut sentences: Vec<Sentence>, playback: &Playback) -> Markup {
     }
 }
 
-fn scenario(trace: &Trace) -> Markup {
+fn scenario(trace: &Trace) -> Html {
     html! {
         details { summary { (trace.header.path) } pre { (trace.header.scenario) } }
         @if !trace.left_out.is_empty() {

@@ -2,7 +2,7 @@
 //! hidden.
 
 use crate::trace::{Band, playback::Playback};
-use maud::{Markup, PreEscaped, html};
+use maud::{Html, html};
 use serde::Serialize;
 
 const SCRIPT: &str = include_str!("player.js");
@@ -39,7 +39,7 @@ const STATUSES: [Symbol; 7] = [
 ];
 
 /// Renders the replay around `charts`, which share its time cursor.
-pub(super) fn section(playback: &Playback, charts: &Markup) -> Markup {
+pub(super) fn section(playback: &Playback, charts: &Html) -> Html {
     html! {
         section #replay {
             h2 { "Replay" }
@@ -66,17 +66,17 @@ struct Data<'a> {
 }
 
 /// Renders the data and the script.
-pub(super) fn scripts(playback: &Playback, bands: &[Band], opening_s: f64) -> Markup {
+pub(super) fn scripts(playback: &Playback, bands: &[Band], opening_s: f64) -> Html {
     let json =
         serde_json::to_string(&Data { playback, bands, opening_s }).expect("all keys are strings");
     html! {
         // Without `<`, no text can end the element.
-        script #data type="application/json" { (PreEscaped(json.replace('<', "\\u003c"))) }
-        script { (PreEscaped(SCRIPT)) }
+        script #data type="application/json" { (Html::from_already_escaped(json.replace('<', "\\u003c"))) }
+        script { (Html::from_already_escaped_const(SCRIPT)) }
     }
 }
 
-fn symbols() -> Markup {
+fn symbols() -> Html {
     html! {
         svg.definitions aria-hidden="true" {
             @for (name, meaning, glyph) in STATES {
@@ -101,7 +101,7 @@ fn symbols() -> Markup {
     }
 }
 
-fn controls(playback: &Playback) -> Markup {
+fn controls(playback: &Playback) -> Html {
     html! {
         div.controls.scripted hidden {
             button #previous title="Previous event (←)" { "‹ Event" }
@@ -122,7 +122,7 @@ fn controls(playback: &Playback) -> Markup {
     }
 }
 
-fn grid(playback: &Playback) -> Markup {
+fn grid(playback: &Playback) -> Html {
     html! {
         h3 { "Who sees whom " button #unzoom hidden { "Zoom out" } }
         p.soft.small {
@@ -139,7 +139,7 @@ fn grid(playback: &Playback) -> Markup {
     }
 }
 
-fn ring(playback: &Playback) -> Markup {
+fn ring(playback: &Playback) -> Html {
     html! {
         h3 { "Who accuses whom" }
         p.soft.small { "Accusations on any ring. Each arrow stays for at least a second." }
@@ -158,7 +158,7 @@ fn ring(playback: &Playback) -> Markup {
     }
 }
 
-fn timeline() -> Markup {
+fn timeline() -> Html {
     html! {
         h3 { "Timeline " button #everything hidden { "Show all" } }
         div.filter {
@@ -170,6 +170,6 @@ fn timeline() -> Markup {
     }
 }
 
-fn key(symbol: &str, meaning: &str) -> Markup {
+fn key(symbol: &str, meaning: &str) -> Html {
     html! { span.key { svg.icon aria-hidden="true" { use href={ "#" (symbol) } {} } (meaning) } }
 }

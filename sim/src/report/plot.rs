@@ -5,7 +5,7 @@ use super::{
     time,
 };
 use crate::duration::parse_duration;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 const WIDTH: f64 = 720.0;
 const TOP: f64 = 44.0;
@@ -103,7 +103,7 @@ impl Plot {
 }
 
 impl Series {
-    fn draw(&self, index: usize, xs: &[f64], y: Scale) -> Markup {
+    fn draw(&self, index: usize, xs: &[f64], y: Scale) -> Html {
         let (colour, dashes) = LINES[index % LINES.len()];
         let key = BOTTOM + 54.0 + index as f64 * KEY;
 

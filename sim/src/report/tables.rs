@@ -5,12 +5,12 @@ use crate::{
     run::{Outcome, Violation},
     trace::Trace,
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Maximum number of rows in a table.
 const ROWS: usize = 40;
 
-pub(super) fn expectations(trace: &Trace) -> Markup {
+pub(super) fn expectations(trace: &Trace) -> Html {
     html! {
         @if trace.expectations.is_empty() {
             p.soft { "The scenario has no expectations. Invariants are checked in every run." }
@@ -38,12 +38,12 @@ pub(super) fn expectations(trace: &Trace) -> Markup {
     }
 }
 
-fn sign(holds: bool) -> Markup {
+fn sign(holds: bool) -> Html {
     html! { @if holds { span.pass { "✓ met" } } @else { span.fail { "✗ not met" } } }
 }
 
 /// Renders the violations, including those excused by a disturbance.
-pub(super) fn violations(trace: &Trace) -> Markup {
+pub(super) fn violations(trace: &Trace) -> Html {
     let Outcome { violations, excused, .. } = &trace.outcome;
     html! {
         @if violations.is_empty() {
@@ -57,7 +57,7 @@ pub(super) fn violations(trace: &Trace) -> Markup {
     }
 }
 
-fn violation_table(violations: &[Violation], noun: &str, remark: &str) -> Markup {
+fn violation_table(violations: &[Violation], noun: &str, remark: &str) -> Html {
     html! {
         table {
             caption { (numbers::plural(violations.len(), noun)) (remark) }
@@ -82,7 +82,7 @@ fn violation_table(violations: &[Violation], noun: &str, remark: &str) -> Markup
     }
 }
 
-fn rest(rows: usize) -> Markup {
+fn rest(rows: usize) -> Html {
     html! {
         @if rows > ROWS {
             p.soft { (numbers::count((rows - ROWS) as u64)) " more are in the trace." }
@@ -90,7 +90,7 @@ fn rest(rows: usize) -> Markup {
     }
 }
 
-pub(super) fn stats(trace: &Trace) -> Markup {
+pub(super) fn stats(trace: &Trace) -> Html {
     let mut rows = super::words::call_details(trace);
     rows.extend(figures(trace).into_iter().map(|(name, value)| (name.to_owned(), value)));
 

@@ -5,7 +5,7 @@ use super::{
     scale::Scale,
 };
 use crate::{numbers, trace::Trace};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// The widths at which every chart with a time axis is drawn, by CSS class. The style sheet shows
 /// the one that fits the screen.
@@ -21,7 +21,7 @@ const CHARACTER: f64 = 6.9;
 const TICK_GAP: f64 = 80.0;
 
 /// Renders a chart at each width. `draw` returns its content, and the bottom of its last plot.
-pub(super) fn chart(until_s: f64, label: &str, draw: impl Fn(Scale) -> (Markup, f64)) -> Markup {
+pub(super) fn chart(until_s: f64, label: &str, draw: impl Fn(Scale) -> (Html, f64)) -> Html {
     html! {
         figure {
             @for (class, width) in WIDTHS {
@@ -38,7 +38,7 @@ pub(super) fn chart(until_s: f64, label: &str, draw: impl Fn(Scale) -> (Markup, 
 }
 
 /// Renders the time axis and vertical grid lines for a plot that spans `top` to `bottom`.
-pub(super) fn axis(time: Scale, top: f64, bottom: f64) -> Markup {
+pub(super) fn axis(time: Scale, top: f64, bottom: f64) -> Html {
     html! {
         @for tick in time.ticks(((time.end - time.start) / TICK_GAP) as usize) {
             @let x = time.at(tick);
@@ -50,17 +50,12 @@ pub(super) fn axis(time: Scale, top: f64, bottom: f64) -> Markup {
 }
 
 /// Renders the title of the time axis, below the last plot.
-pub(super) fn name(time: Scale, bottom: f64, name: &str) -> Markup {
+pub(super) fn name(time: Scale, bottom: f64, name: &str) -> Html {
     html! { text.axis-name x=(time.end) y=(bottom + 36.0) text-anchor="end" { (name) } }
 }
 
 /// Renders the value axis on the left, with horizontal grid lines.
-pub(super) fn values(
-    scale: Scale,
-    time: Scale,
-    name: &str,
-    label: impl Fn(f64) -> String,
-) -> Markup {
+pub(super) fn values(scale: Scale, time: Scale, name: &str, label: impl Fn(f64) -> String) -> Html {
     html! {
         @for tick in scale.ticks(4) {
             @let y = scale.at(tick);
@@ -80,7 +75,7 @@ pub(super) fn label(value: f64) -> String {
 }
 
 /// Draws one lane per row of events. Returns the lanes and their height.
-pub(super) fn lanes(trace: &Trace, time: Scale) -> (Markup, f64) {
+pub(super) fn lanes(trace: &Trace, time: Scale) -> (Html, f64) {
     let rows = rows(trace);
     let lanes = html! {
         @for (index, row) in rows.iter().enumerate() { (lane(row, time, index as f64 * LANE)) }
@@ -88,7 +83,7 @@ pub(super) fn lanes(trace: &Trace, time: Scale) -> (Markup, f64) {
     (lanes, rows.len() as f64 * LANE)
 }
 
-fn lane(row: &Row<'_>, time: Scale, top: f64) -> Markup {
+fn lane(row: &Row<'_>, time: Scale, top: f64) -> Html {
     let class = if row.is_adversary() {
         "lie"
     } else if row.bands[0].is_workload() {

@@ -26,7 +26,7 @@ const INDEX: usize = usize::MAX;
 /// Lifetime of an invite for one member.
 const INVITE_LIFETIME: Duration = Duration::from_secs(3600);
 /// Lifetime of the invite that ephemeral members share, and the number of its uses.
-const SHARED_INVITE: (Duration, u32) = (Duration::from_secs(20 * 365 * 86_400), 1_000_000);
+const SHARED_INVITE: (Duration, u32) = (Duration::from_hours(20 * 365 * 24), 1_000_000);
 
 /// How members obtain their certificates.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -76,15 +76,14 @@ impl Journal {
     pub(super) fn on_action(&mut self, words: &[u64], bytes: &[u8]) {
         let mut state = words.iter().fold(self.digest, |state, word| mix(state ^ word));
 
-        let mut chunks = bytes.chunks_exact(8);
-        for chunk in chunks.by_ref() {
-            let word = u64::from_le_bytes(chunk.try_into().expect("chunk is 8 bytes long"));
-            state = mix(state ^ word);
+        let (chunks, rest) = bytes.as_chunks();
+        for chunk in chunks {
+            state = mix(state ^ u64::from_le_bytes(*chunk));
         }
 
         // The length distinguishes trailing zeros from padding.
         let mut last = [0; 8];
-        last[..chunks.remainder().len()].copy_from_slice(chunks.remainder());
+        last[..rest.len()].copy_from_slice(rest);
         self.digest = mix(state ^ u64::from_le_bytes(last) ^ ((bytes.len() as u64) << 56));
     }
 }

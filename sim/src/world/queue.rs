@@ -50,8 +50,7 @@ impl<T> Queue<T> {
             self.soon = events.into();
         }
 
-        let (at, _) = self.soon.front()?;
-        if *at <= limit { self.soon.pop_front() } else { None }
+        self.soon.pop_front_if(|(at, _)| *at <= limit)
     }
 
     pub(crate) fn next_at(&self) -> Option<Mono> {

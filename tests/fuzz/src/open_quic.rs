@@ -6,8 +6,8 @@ use rustls::{
     Error, SupportedCipherSuite, Tls13CipherSuite,
     crypto::{
         CryptoProvider,
+        aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256,
         cipher::{AeadKey, Iv},
-        ring::cipher_suite::TLS13_AES_128_GCM_SHA256,
     },
     quic::{Algorithm, HeaderProtectionKey, PacketKey, Tag},
 };

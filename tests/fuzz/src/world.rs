@@ -11,7 +11,7 @@ use std::{sync::LazyLock, time::Duration};
 /// 2026-01-01, in milliseconds since the Unix epoch.
 pub(crate) const START: Wall = Wall::from_unix_millis(1_767_225_600_000);
 /// Validity period of member certificates.
-pub(crate) const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
+pub(crate) const YEAR: Duration = Duration::from_hours(365 * 24);
 /// Number of members; enough for every ring to contain both Byzantine and correct members.
 pub(crate) const MEMBERS: usize = 9;
 

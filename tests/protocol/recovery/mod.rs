@@ -4,8 +4,6 @@
 //! The histories are generated scenarios, and the invariant `recovery` checks them. For more of
 //! them, run `ifrit-sim sweep --generated --theme recovery --seeds 0..2000`.
 
-#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
-
 mod with_ca;
 
 use ifrit_sim::{

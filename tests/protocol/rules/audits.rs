@@ -355,7 +355,7 @@ fn r16_alarm_waits_for_one_cooldown_although_a_periodic_audit_intervenes() {
         }
 
         let times = times.lock().unwrap();
-        let longest = times.windows(2).map(|pair| pair[1].since(pair[0])).max().unwrap();
+        let longest = times.array_windows().map(|[a, b]| b.since(*a)).max().unwrap();
         assert!(longest < world.params().alarm_cooldown(14, true) + ms(500), "{longest:?}");
     }
 }

@@ -122,11 +122,7 @@ fn r3_mutual_accusers_remove_no_members() {
         let correct = world.correct();
         let digests: Vec<_> =
             correct.iter().map(|node| world.member(*node).view().digest()).collect();
-        assert!(
-            digests.windows(2).all(|pair| pair[0] == pair[1]),
-            "seed {seed}:\n{}",
-            world.explain()
-        );
+        assert!(digests.array_windows().all(|[a, b]| a == b), "seed {seed}:\n{}", world.explain());
         tested += 1;
     }
     assert!(tested >= 2, "too few clusters with a mutual pair: {tested}");

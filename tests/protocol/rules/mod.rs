@@ -1,6 +1,5 @@
 //! Tests of the protocol rules on clusters of real members, with crashes, partitions and Byzantine
 //! members.
-#![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
 mod accusations;
 mod accused;

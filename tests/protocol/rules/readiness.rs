@@ -178,7 +178,7 @@ fn r20_expiry_at_max_clock_skew_removes_no_correct_member() {
 #[test]
 fn r18_certificate_from_the_future_is_replaced_in_every_view() {
     const AHEAD: Duration = Duration::from_secs(3600);
-    const VALID: Duration = Duration::from_secs(400 * 86_400);
+    const VALID: Duration = Duration::from_hours(400 * 24);
     let mut world = converged(5, 7, 1);
     let id = world.id(3);
     let is_everywhere = |world: &World| {

@@ -74,7 +74,7 @@ fn r18_revocation_removes_only_its_target_immediately() {
         let digests: Vec<_> =
             world.correct().into_iter().map(|node| world.member(node).view().digest()).collect();
         assert!(
-            digests.windows(2).all(|pair| pair[0] == pair[1]),
+            digests.array_windows().all(|[a, b]| a == b),
             "identical lists should give identical digests"
         );
         assert!(world.correct().iter().all(|node| world.live_view(*node).len() == members - 1));

@@ -14,7 +14,7 @@ use ifrit_sim::{
 };
 use std::time::Duration;
 
-const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
+const YEAR: Duration = Duration::from_hours(365 * 24);
 
 /// Returns the wall-clock time `span` from now.
 fn after(world: &World, span: Duration) -> Wall {

@@ -1,6 +1,5 @@
 //! Checks that no strategy breaks the guarantees, and that each one actually attacks, since an
 //! inert strategy would pass every scenario.
-#![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
 mod accusers;
 mod floods;

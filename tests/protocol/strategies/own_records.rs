@@ -20,7 +20,7 @@ fn equivocator() {
     let agree = |world: &ifrit_sim::World| {
         let digests: Vec<_> =
             world.correct().iter().map(|node| world.member(*node).view().digest()).collect();
-        digests.windows(2).all(|pair| pair[0] == pair[1])
+        digests.array_windows().all(|[a, b]| a == b)
     };
     world.run_for(s(10));
     assert!(

@@ -16,7 +16,7 @@ fn strategies_have_unique_names_and_valid_defaults() {
             .unwrap_or_else(|error| panic!("{}: {error}", strategy.name));
     }
     assert!(
-        STRATEGIES.windows(2).all(|pair| pair[0].name < pair[1].name),
+        STRATEGIES.array_windows().all(|[a, b]| a.name < b.name),
         "names must be sorted and unique"
     );
 }

@@ -17,7 +17,7 @@ fn selective_answerer() {
     assert!((1..world.correct().len()).contains(&seen_live_by(&world)), "views should disagree");
     let agree = |world: &World| {
         let digest = |node: &usize| world.member(*node).view().digest();
-        world.correct().windows(2).all(|pair| digest(&pair[0]) == digest(&pair[1]))
+        world.correct().array_windows().all(|[a, b]| digest(a) == digest(b))
     };
     assert!(world.run_until_condition(s(10), agree).is_some(), "{}", world.explain());
     assert_crash_detected(&mut world, 2);

@@ -1,5 +1,4 @@
 //! Scenario files: parse errors, and runs of valid files.
-#![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
 mod calls;
 mod deployments;

@@ -422,7 +422,7 @@ fn revoked_rule_lists_its_workloads_for_a_year() -> TestResult {
     let id = site.enrol(&site.token("a"), &generate_key())?.id;
     site.service.ca().revoke_invite("rule:web", "", NOW.wall)?;
     let until = site.service.ca().revocations()?.lists().find_map(|list| list.until(&id));
-    assert!(until >= Some(NOW.wall + Duration::from_secs(365 * 86_400)));
+    assert!(until >= Some(NOW.wall + Duration::from_hours(365 * 24)));
     Ok(())
 }
 
@@ -443,7 +443,7 @@ fn rule_is_revoked_after_a_step_of_the_clock() -> TestResult {
     let mut site = Site::new();
     let id = site.enrol(&site.token("a"), &generate_key())?.id;
 
-    site.now.wall = NOW.wall + Duration::from_secs(3 * 3600);
+    site.now.wall = NOW.wall + Duration::from_hours(3);
     site.enrol(&site.token_with("b", "/sub", "db"), &generate_key())?;
     assert_eq!(site.service.ca().revoke_invite("rule:web", "", NOW.wall)?, [id]);
     Ok(())

@@ -16,7 +16,7 @@ use data_encoding::BASE64;
 use ifrit::discovery::{Catalog, Completeness, Health};
 use ifrit_core::{crypto::hash, view::State};
 use ifrit_driver::metrics::MetricsSample;
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 
 /// Maximum number of members, and of service instances, to list. Unhealthy ones come first.
 const MEMBERS_MAX: usize = 500;
@@ -73,7 +73,7 @@ impl<'a> Location<'a> {
 }
 
 /// Renders the title of a section that can be folded, as a link to the page with it `toggled`.
-fn fold(id: &str, title: &str, is_open: bool, toggled: Location<'_>) -> Markup {
+fn fold(id: &str, title: &str, is_open: bool, toggled: Location<'_>) -> Html {
     html! {
         a.fold id=(id) href={ (toggled.url()) "#" (id) } aria-expanded=(if is_open { "true" } else { "false" }) {
             (if is_open { "▾ " } else { "▸ " }) (title)
@@ -109,7 +109,7 @@ pub(super) fn page(snapshot: &Snapshot, location: Location<'_>) -> String {
                 // Without the URL, some browsers would only scroll to the fragment.
                 meta http-equiv="refresh" content={ (RELOAD) "; url=" (location.url()) };
                 title { "Ifrit: " (name) }
-                style { (PreEscaped(style())) }
+                style { (Html::from_already_escaped(style())) }
             }
             body {
                 main {
@@ -146,7 +146,7 @@ pub(super) fn page(snapshot: &Snapshot, location: Location<'_>) -> String {
     page.into_string()
 }
 
-fn head(snapshot: &Snapshot, name: &str) -> Markup {
+fn head(snapshot: &Snapshot, name: &str) -> Html {
     let sample = &snapshot.sample;
     html! {
         header {
@@ -189,7 +189,7 @@ fn head(snapshot: &Snapshot, name: &str) -> Markup {
     }
 }
 
-fn members(snapshot: &Snapshot, names: &Names<'_>) -> Markup {
+fn members(snapshot: &Snapshot, names: &Names<'_>) -> Html {
     let by_liveness =
         |is_live: bool| snapshot.members.iter().filter(move |row| row.is_healthy() == is_live);
     let shown = by_liveness(false).chain(by_liveness(true)).take(MEMBERS_MAX);
@@ -233,7 +233,7 @@ fn members(snapshot: &Snapshot, names: &Names<'_>) -> Markup {
     }
 }
 
-fn services(catalog: &Catalog) -> Markup {
+fn services(catalog: &Catalog) -> Html {
     let mut instances = Vec::from_iter(catalog.all());
     instances.sort_by_cached_key(|instance| {
         (instance.is_passing(), instance.service.clone(), sort_key(&instance.node))
@@ -283,11 +283,11 @@ fn services(catalog: &Catalog) -> Markup {
     }
 }
 
-fn events(snapshot: &Snapshot) -> Markup {
+fn events(snapshot: &Snapshot) -> Html {
     html! { ol { @for event in &snapshot.events { li { (event.text) } } } }
 }
 
-fn ring_diagrams(snapshot: &Snapshot) -> Markup {
+fn ring_diagrams(snapshot: &Snapshot) -> Html {
     let me = snapshot.sample.me.to_string();
     html! {
         @if snapshot.rings.is_empty() {
@@ -308,7 +308,7 @@ fn ring_diagrams(snapshot: &Snapshot) -> Markup {
 }
 
 /// Renders a table of bytes transferred since startup, by purpose.
-fn purposes(sample: &MetricsSample) -> Markup {
+fn purposes(sample: &MetricsSample) -> Html {
     let application = [
         ("requests", sample.node.app.request_bytes_out, sample.node.app.request_bytes_in),
         ("streams", sample.node.app.stream_bytes_out, sample.node.app.stream_bytes_in),

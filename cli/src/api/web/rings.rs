@@ -7,7 +7,7 @@ use ifrit_core::{
     MemberId,
     view::{State, View},
 };
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::f64::consts::TAU;
 
 /// Side length of a ring diagram, and the radius of its circle.
@@ -73,7 +73,7 @@ impl Ring {
     }
 
     /// Renders the ring as SVG. `me` is the id of the local agent.
-    pub(super) fn render(&self, me: &str) -> Markup {
+    pub(super) fn render(&self, me: &str) -> Html {
         let count = self.spots.len();
         let live = self.spots.iter().filter(|spot| spot.is_live()).count();
         let summary = format!("Ring {}: {count} members, {live} of them live", self.number);
@@ -110,7 +110,7 @@ impl Ring {
 
     /// Renders an arrow from a monitor to the monitored member: inside the circle, or along it if
     /// the ring is crowded.
-    fn arrow(&self, from: f64, to: f64, size: f64) -> Markup {
+    fn arrow(&self, from: f64, to: f64, size: f64) -> Html {
         let is_crowded = self.spots.len() > NAMED_MAX;
         let radius = if is_crowded { RADIUS } else { RADIUS - 4.0 };
         let span = (to - from).rem_euclid(TAU);
@@ -137,7 +137,7 @@ fn at(angle: f64, radius: f64) -> (f64, f64) {
 }
 
 /// Renders a member's marker. States differ in shape as well as in colour.
-fn dot(spot: &Point, (x, y): (f64, f64), r: f64) -> Markup {
+fn dot(spot: &Point, (x, y): (f64, f64), r: f64) -> Html {
     html! {
         @match spot.state {
             State::Live => circle.dot.live cx=(x) cy=(y) r=(r) {},
@@ -148,7 +148,7 @@ fn dot(spot: &Point, (x, y): (f64, f64), r: f64) -> Markup {
     }
 }
 
-fn label(spot: &Point, angle: f64, me: bool) -> Markup {
+fn label(spot: &Point, angle: f64, me: bool) -> Html {
     let (x, y) = at(angle, RADIUS + 12.0);
     let degrees = (angle.to_degrees() * 10.0).round() / 10.0;
 

@@ -3,7 +3,7 @@
 use crate::output::{format_ms, sanitise};
 use ifrit_core::{MemberId, Mono, Notification};
 use ifrit_node::{Event, Node, Transition};
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::collections::BTreeMap;
 
 const ROWS: usize = 12;
@@ -99,7 +99,7 @@ impl Timeline {
 }
 
 /// Renders the timeline. `name` maps a member id to its display name.
-pub(super) fn render(timeline: &Timeline, name: impl Fn(&str) -> String) -> Markup {
+pub(super) fn render(timeline: &Timeline, name: impl Fn(&str) -> String) -> Html {
     let Timeline { affected, marks } = timeline;
     let rows = affected.len().min(ROWS);
     if marks.is_empty() {
@@ -152,7 +152,7 @@ pub(super) fn truncate(name: &str, max: usize) -> String {
 }
 
 /// Renders an event marker. Kinds differ in shape as well as in colour.
-fn mark(kind: Kind, x: f64, y: f64) -> Markup {
+fn mark(kind: Kind, x: f64, y: f64) -> Html {
     let x = (x * 10.0).round() / 10.0;
     let y = (y * 10.0).round() / 10.0;
 

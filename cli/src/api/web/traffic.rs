@@ -3,7 +3,7 @@
 use crate::output::bytes;
 use ifrit::Client;
 use ifrit_core::Mono;
-use maud::{Markup, html};
+use maud::{Html, html};
 use std::{
     collections::VecDeque,
     sync::{Mutex, PoisonError},
@@ -72,7 +72,7 @@ fn rates(log: &Log, counter: impl Fn(&Sample) -> u64) -> Vec<(f64, f64)> {
 }
 
 /// Renders the chart of sent and received traffic.
-pub(super) fn render(log: &Log) -> Markup {
+pub(super) fn render(log: &Log) -> Html {
     let sent = rates(log, |sample| sample.sent);
     let received = rates(log, |sample| sample.received);
     if sent.len() < 2 {

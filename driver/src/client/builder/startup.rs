@@ -297,12 +297,8 @@ impl Plan {
             }
         };
 
-        // Without the box, Rust 1.90 cannot prove that the future is `Send`.
-        let (loaded, trace) = runtime
-            .spawn_blocking(in_span(load))
-            .boxed()
-            .await
-            .ok_or_else(StartError::no_runtime)??;
+        let (loaded, trace) =
+            runtime.spawn_blocking(in_span(load)).await.ok_or_else(StartError::no_runtime)??;
         Ok(Resources { socket, local_addr, address, loaded, trace })
     }
 }
@@ -406,12 +402,8 @@ async fn open_when_free(
         let host = runtime.host();
         let open =
             move || Ok((Store::open_on(host.clone(), &dir)?, store::previous_port(&host, &dir)));
-        // Without the box, Rust 1.90 cannot prove that the future is `Send`.
-        let result = runtime
-            .spawn_blocking(in_span(open))
-            .boxed()
-            .await
-            .ok_or_else(StartError::no_runtime)?;
+        let result =
+            runtime.spawn_blocking(in_span(open)).await.ok_or_else(StartError::no_runtime)?;
 
         let timeout = match result {
             Err(StoreError::Locked { pid, .. }) if pid == Some(std::process::id()) => {

@@ -18,7 +18,7 @@ const CUT_OFF_RATIO: usize = 4;
 const CUT_OFF_MIN: usize = 2;
 /// Time after which a lost peer is assumed to be dead, provided that some other peer is live.
 /// Without this limit, a member of a cluster that has really shrunk would stay cut off.
-const LOST_RETENTION: Duration = Duration::from_secs(15 * 60);
+const LOST_RETENTION: Duration = Duration::from_mins(15);
 
 /// Expiries count as one mass expiry until this long after the last of them. If ephemeral
 /// certificates cannot be renewed, their expiries are spread over half an hour.

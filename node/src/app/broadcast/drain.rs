@@ -263,8 +263,8 @@ impl BroadcastState {
 
         // A later entry for a series overwrites an earlier one, which is how appended positions
         // take effect.
-        let positions = positions.chunks_exact(POSITION_LEN);
-        for (author, rest) in positions.filter_map(<[u8]>::split_first_chunk) {
+        let (positions, _) = positions.as_chunks::<POSITION_LEN>();
+        for (author, rest) in positions.iter().filter_map(|bytes| bytes.split_first_chunk()) {
             let (&[floor, generation, next, topic], _) = rest.as_chunks() else { continue };
             let [floor, generation, next] = [floor, generation, next].map(u64::from_be_bytes);
             let series_id = SeriesId { author: MemberId(*author), generation, topic };

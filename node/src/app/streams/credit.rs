@@ -36,7 +36,7 @@ pub(crate) fn encode(stream: u64, granted: u64) -> Vec<u8> {
 }
 
 /// Decodes a grant of [`GRANT_LEN`] bytes into the arguments of [`encode`].
-fn decode(grant: &[u8]) -> (u64, u64) {
+fn decode(grant: &[u8; GRANT_LEN]) -> (u64, u64) {
     let word = |at: usize| {
         u64::from_be_bytes(grant[at..at + 8].try_into().expect("slice is 8 bytes long"))
     };
@@ -317,7 +317,7 @@ impl Credit {
         let complete: Vec<_> = share.recv_buf.drain(..complete_len).collect();
 
         let mut grants = Vec::new();
-        for grant in complete.chunks_exact(GRANT_LEN) {
+        for grant in complete.as_chunks::<GRANT_LEN>().0 {
             let (stream, granted) = decode(grant);
             let owner = key.on_same_link(stream).and_then(|stream| io.streams.owner(stream));
             if let Some(Owner::MessageStreams(id)) = owner {

@@ -25,7 +25,7 @@ use std::time::Duration;
 /// DNS name in the TLS certificate of the CA's HTTPS service.
 pub const SERVICE_NAME: &str = "ca.ifrit";
 /// Validity period of a root certificate.
-pub const ROOT_VALIDITY: Duration = Duration::from_secs(10 * 365 * 86_400);
+pub const ROOT_VALIDITY: Duration = Duration::from_hours(10 * 365 * 24);
 /// The latest time that X.509 can represent, 9999-12-31T23:59:59Z, in seconds since the Unix epoch.
 const LAST_SECOND: u64 = 253_402_300_799;
 

@@ -128,7 +128,8 @@ fn opening_authority_requires_root_and_matching_key() {
 #[test]
 fn requested_names_and_privileges_are_ignored() {
     let ca = authority(1);
-    let key = KeyPair::generate().expect("failed to generate key");
+    let key =
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("failed to generate key");
     let mut greedy = CertificateParams::new(vec!["ca.ifrit".to_owned()]).expect("name is valid");
     greedy.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     greedy.key_usages = vec![KeyUsagePurpose::KeyCertSign];
@@ -180,7 +181,7 @@ proptest::proptest! {
 }
 
 fn provider() -> rustls::crypto::CryptoProvider {
-    crate::pki::suites::default_provider()
+    crate::transport::provider()
 }
 
 #[test]

@@ -4,9 +4,9 @@ use ifrit_core::{ClusterId, MemberId, crypto::Signer, params::ClusterSpec};
 
 const ISSUED: Wall = Wall::from_unix_millis(1_767_225_600_000);
 const HOUR: Duration = Duration::from_secs(3600);
-const DAY: Duration = Duration::from_secs(24 * 3600);
+const DAY: Duration = Duration::from_hours(24);
 /// Time from issue until the root is rotated.
-const ROTATED: Duration = Duration::from_secs(40 * 24 * 3600);
+const ROTATED: Duration = Duration::from_hours(40 * 24);
 const ROOT_BEGIN: Wall = Wall::from_unix_millis(ISSUED.as_unix_millis() - 86_400_000);
 
 fn authority() -> Authority {
@@ -127,7 +127,7 @@ fn r18_renewal_is_at_a_random_point_after_half_of_the_lifetime() {
 #[test]
 fn r18_failed_renewal_is_retried_within_30_s_however_long_the_fault_lasts() {
     let attempts = failed_renewals(schedule(DAY, 1), Duration::ZERO, DAY * 2);
-    let mut waits = attempts.windows(2).map(|pair| pair[1] - pair[0]);
+    let mut waits = attempts.array_windows().map(|[a, b]| *b - *a);
     assert!(waits.all(|wait| (FAILED_INTERVAL / 2..Duration::from_secs(30)).contains(&wait)));
 }
 
@@ -194,7 +194,7 @@ fn r18_retries_are_steady_after_a_rotation_that_is_dated_past_the_certificate() 
     schedule.update_identity(next.root(), &Certificate::parse(&der, next.root()).unwrap());
 
     let attempts = failed_renewals(schedule, Duration::ZERO, DAY);
-    assert!(attempts.windows(2).all(|pair| pair[1] - pair[0] >= FAILED_INTERVAL / 2));
+    assert!(attempts.array_windows().all(|[a, b]| *b - *a >= FAILED_INTERVAL / 2));
 }
 
 #[test]
@@ -258,7 +258,7 @@ fn longest_gap(members: u8, survivors: u8) -> Duration {
         }
     }
     times.sort();
-    times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap()
+    times.array_windows().map(|[a, b]| *b - *a).max().unwrap()
 }
 
 #[test]
@@ -271,14 +271,14 @@ fn some_member_checks_in_every_minute_after_a_mass_start_or_crash() {
 #[test]
 fn draw_never_directly_follows_a_check_in() {
     let times = check_ins(settled(3), 200);
-    let shortest = times.windows(2).map(|pair| pair[1] - pair[0]).min().unwrap();
+    let shortest = times.array_windows().map(|[a, b]| *b - *a).min().unwrap();
     assert!(shortest >= Duration::from_secs(5), "{shortest:?}");
 }
 
 #[test]
 fn unconfirmed_member_checks_in_every_minute() {
     let times = check_ins(MemberStatus { is_settled: false, ..settled(3) }, 200);
-    let longest = times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap();
+    let longest = times.array_windows().map(|[a, b]| *b - *a).max().unwrap();
     assert!(longest <= Duration::from_secs(60), "{longest:?}");
 }
 

@@ -50,7 +50,7 @@ fn rejected_dialer_never_reports_link_up() {
     let short_lived =
         identity_until(&world.authority, 2, Wall::from_unix_millis(START.as_unix_millis() + DAY));
     world.start_as(2, &short_lived);
-    world.wall_ahead = Duration::from_secs(3 * 24 * 3600);
+    world.wall_ahead = Duration::from_hours(3 * 24);
     world.dial(2, 1);
     world.until(|world| world.end(2).link_states(id(1)) == [false]);
     assert!(world.end(1).events.is_empty());

@@ -22,7 +22,7 @@ pub(super) const STRATEGY: Strategy = Strategy { name: "outcast", params: PARAMS
 const PARAMS: &[Param] = &[("every", "\"500ms\"", "interval between rounds")];
 
 /// Validity period of the forged lists.
-const VALIDITY: Duration = Duration::from_secs(24 * 3600);
+const VALIDITY: Duration = Duration::from_hours(24);
 
 fn make(input: StrategyInput<'_>) -> Result<Box<dyn Interceptor>, String> {
     Ok(Box::new(Outcast {

@@ -73,10 +73,8 @@ impl Interceptor for SlowAcker {
     fn on_wake(&mut self, ctx: &mut AdversaryCtx<'_>) {
         ctx.wake_at(ctx.now.mono + TICK);
 
-        while self.pongs.front().is_some_and(|pong| pong.due <= ctx.now.mono) {
-            if let Some(pong) = self.pongs.pop_front() {
-                ctx.send_datagram(pong.to, pong.bytes);
-            }
+        while let Some(pong) = self.pongs.pop_front_if(|pong| pong.due <= ctx.now.mono) {
+            ctx.send_datagram(pong.to, pong.bytes);
         }
 
         if self.next <= ctx.now.mono {

@@ -43,7 +43,7 @@ struct Sybil {
 }
 
 /// Validity period of the rogue CA and its certificates.
-const VALIDITY: Duration = Duration::from_secs(30 * 24 * 3600);
+const VALIDITY: Duration = Duration::from_hours(30 * 24);
 
 impl Sybil {
     fn key(&mut self) -> Option<P256Signer> {

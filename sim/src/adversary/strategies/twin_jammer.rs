@@ -99,7 +99,7 @@ impl TwinJammer {
             };
             let notes: Vec<Note> = (0..3).map(sign).collect::<Option<_>>()?;
 
-            let is_ascending = notes.windows(2).all(|pair| pair[0].hash() < pair[1].hash());
+            let is_ascending = notes.array_windows().all(|[a, b]| a.hash() < b.hash());
             is_ascending
                 .then(|| notes.iter().map(|note| Bundle::of(note.id()).note(note)).collect())
         })

@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 /// Time for which a restored CA waits for its members.
 const RESTORE_WAIT: Duration = Duration::from_secs(30);
 /// The CA's default grace period.
-const GRACE: Duration = Duration::from_secs(30 * 86_400);
+const GRACE: Duration = Duration::from_hours(30 * 24);
 /// Maximum number of operations that succeed on a disk that is filling up. An atomic write takes
 /// six.
 const ROOM_MAX: u64 = 12;

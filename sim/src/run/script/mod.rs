@@ -22,7 +22,7 @@ use std::{
 
 /// Age of an attacker's new certificate. It must still be newer than the first, which is an hour
 /// old.
-pub(crate) const CERTIFICATE_AGE: Duration = Duration::from_secs(59 * 60);
+pub(crate) const CERTIFICATE_AGE: Duration = Duration::from_mins(59);
 
 #[derive(Debug, Default)]
 pub(super) struct Script {

@@ -229,7 +229,7 @@ mod tests {
         let samples: Vec<_> = (0..2_000_000).map(sample).collect();
 
         let lost = samples.iter().filter(|[first, _]| *first).count();
-        let bursts = samples.windows(2).filter(|pair| !pair[0][0] && pair[1][0]).count();
+        let bursts = samples.array_windows().filter(|[a, b]| !a[0] && b[0]).count();
         let both = samples.iter().filter(|sample| **sample == [true, true]).count();
         assert!((480_000..520_000).contains(&lost), "a quarter of the time: {lost}");
         assert!((96..104).contains(&(lost / bursts)), "{bursts} bursts");

@@ -35,7 +35,7 @@ pub enum Crypto {
 pub(crate) const WALL_START: Wall = Wall::from_unix_millis(1_767_225_600_000);
 
 /// Validity period of the root and of member certificates.
-const VALIDITY: Duration = Duration::from_secs(365 * 24 * 3600);
+const VALIDITY: Duration = Duration::from_hours(365 * 24);
 /// Index that identifies the CA in random decisions. Members have small indices.
 const CA: usize = usize::MAX;
 

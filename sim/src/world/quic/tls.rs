@@ -8,10 +8,6 @@ use p256::{
     ecdsa::{DerSignature, SigningKey as P256Key, signature::Signer as _},
     pkcs8::DecodePrivateKey,
 };
-#[cfg(all(feature = "rustls-aws-lc-rs", not(feature = "rustls-ring")))]
-use rustls::crypto::aws_lc_rs as suites;
-#[cfg(feature = "rustls-ring")]
-use rustls::crypto::ring as suites;
 use rustls::{
     Error, NamedGroup, PeerMisbehaved, SignatureAlgorithm, SignatureScheme,
     crypto::{
@@ -36,10 +32,8 @@ pub struct TlsRng(u64);
 impl TlsRng {
     /// Creates an RNG from a seed.
     pub fn new(seed: [u8; 32]) -> Self {
-        let words = seed
-            .chunks_exact(8)
-            .map(|word| u64::from_le_bytes(word.try_into().expect("chunk is 8 bytes long")));
-        Self(words.fold(0, |state, word| mix(state ^ word)))
+        let (words, _) = seed.as_chunks();
+        Self(words.iter().fold(0, |state, word| mix(state ^ u64::from_le_bytes(*word))))
     }
 
     /// Installs this RNG as the current thread's TLS randomness source while `act` runs.
@@ -62,14 +56,12 @@ fn fill_random(bytes: &mut [u8]) {
 }
 
 /// Returns a provider with the same cipher suite and verification as in production.
-#[allow(deprecated, reason = "newer rustls warns about key exchanges that are replaced here")]
 pub fn provider() -> CryptoProvider {
     CryptoProvider {
-        cipher_suites: vec![suites::cipher_suite::TLS13_AES_128_GCM_SHA256],
         kx_groups: vec![&Deterministic],
         secure_random: &Deterministic,
         key_provider: &Deterministic,
-        ..suites::default_provider()
+        ..ifrit_node::internals::provider()
     }
 }
 

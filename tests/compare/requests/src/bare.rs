@@ -47,7 +47,7 @@ fn configs(certs: &Certs) -> Result<(ServerConfig, ClientConfig)> {
     let mut roots = RootCertStore::empty();
     roots.add(root)?;
     let roots = Arc::new(roots);
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let versions = &[&rustls::version::TLS13];
     let verifier =
         WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))

@@ -1,7 +1,7 @@
 //! A CA and a certificate shared by both endpoints, for the stacks that do not provide their own.
 
 use anyhow::Result;
-use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
+use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, PKCS_ECDSA_P256_SHA256};
 use std::env::var;
 
 /// Host name of both endpoints.
@@ -25,13 +25,14 @@ impl Certs {
     }
 }
 
+/// Uses P-256 as Ifrit does. rcgen's default, P-384, would slow the other stacks' handshakes.
 pub fn make() -> Result<Certs> {
-    let ca_key = KeyPair::generate()?;
+    let ca_key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let mut params = CertificateParams::new(Vec::<String>::new())?;
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let root = params.self_signed(&ca_key)?;
     let issuer = Issuer::new(params, ca_key);
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let certificate = CertificateParams::new(vec![NAME.to_owned()])?.signed_by(&key, &issuer)?;
     Ok(Certs { root: root.pem(), certificate: certificate.pem(), key: key.serialize_pem() })
 }

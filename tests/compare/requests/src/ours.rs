@@ -21,7 +21,7 @@ use std::{net::SocketAddr, time::Duration};
 /// The name of the stack whose handler has a concurrency limit.
 pub const WITH_LIMIT: &str = "ifrit with a limit";
 /// The certificates are valid from 2026 on, for this long.
-const VALIDITY: Duration = Duration::from_secs(20 * 365 * 24 * 3600);
+const VALIDITY: Duration = Duration::from_hours(20 * 365 * 24);
 const SERVER: MemberId = MemberId([1; 32]);
 
 #[derive(Clone)]

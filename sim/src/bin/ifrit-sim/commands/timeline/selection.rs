@@ -5,7 +5,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+const DAY: Duration = Duration::from_hours(24);
 /// The last millisecond of the year 9999, beyond which RFC 3339 has no notation.
 const WALL_MAX_MS: u64 = 253_402_300_799_999;
 
