@@ -21,7 +21,7 @@ const UPLOADS: usize = 64;
 /// The path between member 0 and its peers. Each direction has this rate and queue.
 #[derive(Clone, Copy, Debug)]
 struct Path {
-    mbit: u64,
+    mbit: f64,
     round_trip_ms: u32,
     queue_ms: u32,
     /// The fraction of packets that is lost in each direction.
@@ -29,14 +29,15 @@ struct Path {
 }
 
 /// Carries 11.9 MB/s of bodies.
-const WIDE: Path = Path { mbit: 100, round_trip_ms: 100, queue_ms: 50, loss: 0.0 };
+const WIDE: Path = Path { mbit: 100.0, round_trip_ms: 100, queue_ms: 50, loss: 0.0 };
 /// Carries 2.38 MB/s of bodies.
-const NARROW: Path = Path { mbit: 20, ..WIDE };
+const NARROW: Path = Path { mbit: 20.0, ..WIDE };
 
 #[derive(Clone, Copy, Debug)]
 enum Work {
     Stream,
     Uploads,
+    Messages,
 }
 
 /// Member 0 and its peers. They count the bytes that they receive.
@@ -50,7 +51,8 @@ impl Cluster {
     fn start(path: Path, peers: usize) -> Self {
         let mut net = Simulation::new(1);
         let delay = MILLISECOND * path.round_trip_ms / 2;
-        let capacity = Capacity { rate: path.mbit * 125_000, queue: MILLISECOND * path.queue_ms };
+        let capacity =
+            Capacity { rate: (path.mbit * 125_000.0) as u64, queue: MILLISECOND * path.queue_ms };
         net.set_delay(delay, delay);
         net.add_site(&[0], Some(capacity), Some(capacity));
 
@@ -79,6 +81,14 @@ impl Cluster {
                             stream.send(body.clone()).await.expect("the stream stays open");
                         }
                     });
+                }
+                Work::Messages => {
+                    for _ in 0..UPLOADS {
+                        let (from, body) = (from.clone(), body.slice(..1000));
+                        tokio::spawn(async move {
+                            while from.send(to, body.clone()).timeout(SECOND * 600).await.is_ok() {}
+                        });
+                    }
                 }
                 Work::Uploads => {
                     for _ in 0..UPLOADS {
@@ -132,7 +142,12 @@ async fn upload(from: Client, to: MemberId, body: Bytes) {
 
 fn counting_handlers(received: &Arc<AtomicU64>) -> Handlers {
     let (by_requests, by_streams) = (Arc::clone(received), Arc::clone(received));
+    let by_messages = Arc::clone(received);
     Handlers::new()
+        .on_message(move |_, body| {
+            by_messages.fetch_add(body.len() as u64, Relaxed);
+            async {}
+        })
         .on_request(move |_, body| {
             by_requests.fetch_add(body.len() as u64, Relaxed);
             async { Ok("") }
@@ -189,6 +204,35 @@ fn large_uploads_fill_a_long_and_lossy_path() {
 
     let throughput = cluster.throughput(6);
     assert!(throughput >= 9.5, "{throughput:.2} MB/s");
+}
+
+/// Asserts that a stream uses `percent` of a path of 10 Mbit/s, which `change` has altered.
+fn assert_uses(path: Path, percent: f64, change: impl FnOnce(&mut Simulation)) {
+    let mut cluster = Cluster::start(Path { mbit: 10.0, ..path }, 1);
+    change(&mut cluster.net);
+    cluster.send(Work::Stream, 0, 1);
+    cluster.throughput(6);
+
+    let used = cluster.throughput(12) / 1.25 * 100.0;
+    assert!(used >= percent, "{used:.0} % of {path:?}");
+}
+
+#[test]
+fn random_loss_is_not_congestion() {
+    assert_uses(Path { loss: 0.05, ..WIDE }, 80.0, |_| {});
+    assert_uses(Path { loss: 0.2, ..WIDE }, 1.0, |_| {});
+}
+
+#[test]
+fn jitter_is_not_a_queue() {
+    let path = Path { round_trip_ms: 40, queue_ms: 100, loss: 0.01, ..WIDE };
+    assert_uses(path, 78.0, |net| net.set_delay(MILLISECOND * 20, MILLISECOND * 40));
+}
+
+#[test]
+fn longer_route_is_not_a_queue() {
+    let path = Path { round_trip_ms: 20, loss: 0.01, ..WIDE };
+    assert_uses(path, 85.0, |net| net.set_delay(MILLISECOND * 50, MILLISECOND * 50));
 }
 
 #[test]
@@ -288,18 +332,40 @@ fn assert_nobody_is_down(path: Path, work: Work, pairs: &[(usize, usize)]) {
             assert!(!matches!(event, Event::Down { .. }), "{work:?} on {path:?}: {event:?}");
         }
     }
-    assert!(throughput >= 0.1 * path.mbit as f64, "{throughput:.2} MB/s");
+    assert!(throughput >= 0.1 * path.mbit, "{throughput:.2} MB/s");
 }
 
 #[test]
 fn transfers_that_fill_a_deep_queue_get_nobody_reported_down() {
     for work in [Work::Stream, Work::Uploads] {
-        assert_nobody_is_down(Path { mbit: 5, ..WIDE }, work, &[(0, 1), (0, 2), (0, 3)]);
+        assert_nobody_is_down(Path { mbit: 5.0, ..WIDE }, work, &[(0, 1), (0, 2), (0, 3)]);
+    }
+}
+
+#[test]
+fn ten_transfers_keep_the_deep_queue_of_a_narrow_link_short() {
+    for (work, is_outgoing) in [(Work::Stream, true), (Work::Stream, false), (Work::Messages, true)]
+    {
+        let mut cluster = Cluster::start(Path { mbit: 0.512, queue_ms: 2000, ..WIDE }, 10);
+        let mut subscriptions = Vec::from_iter(cluster.members.iter().map(Client::events));
+        for peer in 1..=10 {
+            let (from, to) = if is_outgoing { (0, peer) } else { (peer, 0) };
+            cluster.send(work, from, to);
+        }
+
+        // A message counts only once it is complete, so the first ones are left out.
+        cluster.throughput(20);
+        let used = cluster.throughput(60) / 0.064 * 100.0;
+        let latency = cluster.latency();
+
+        let events = subscriptions.iter_mut().flat_map(|it| std::iter::from_fn(|| it.try_next()));
+        assert_eq!(events.filter(|event| matches!(event, Event::Down { .. })).count(), 0);
+        assert!(used >= 75.0 && latency <= MILLISECOND * 400, "{work:?}: {used:.0} %, {latency:?}");
     }
 }
 
 #[test]
 fn stream_window_keeps_deep_queues_within_the_patience() {
-    assert_nobody_is_down(Path { mbit: 3, ..WIDE }, Work::Stream, &[(0, 1), (1, 0)]);
-    assert_nobody_is_down(Path { mbit: 5, round_trip_ms: 800, ..WIDE }, Work::Stream, &[(0, 1)]);
+    assert_nobody_is_down(Path { mbit: 3.0, ..WIDE }, Work::Stream, &[(0, 1), (1, 0)]);
+    assert_nobody_is_down(Path { mbit: 5.0, round_trip_ms: 800, ..WIDE }, Work::Stream, &[(0, 1)]);
 }

@@ -1,0 +1,78 @@
+//! The window's rules, one round trip at a time. `tests/library/paths.rs` tests them on links.
+
+use super::*;
+
+const MAX_ROUND_TRIP: Duration = Duration::from_millis(150);
+
+/// A link that always fills its window.
+struct Link {
+    window: Window,
+    start: Instant,
+    now: Instant,
+}
+
+impl Link {
+    /// Returns a link whose window has grown for six round trips of 100 ms.
+    fn new() -> Self {
+        let now = Instant::now();
+        let mut link = Self { window: Window::new(now, MAX_ROUND_TRIP), start: now, now };
+        (0..6).for_each(|_| _ = link.round(100));
+        link
+    }
+
+    /// Sends a window, which is acknowledged after `ms`. Returns the new size.
+    fn round(&mut self, ms: u64) -> u64 {
+        let sent = self.now + Duration::from_micros(1);
+        self.window.on_sent(sent);
+        self.now = sent + Duration::from_millis(ms);
+
+        let wall = Wall::UNIX_EPOCH + (self.now - self.start);
+        self.window.on_ack(self.now, wall, Ack { sent, bytes: self.window.size(), in_flight: 0 });
+        self.window.size()
+    }
+
+    fn lose(&mut self, bytes: u64) -> u64 {
+        self.window.on_loss(self.now, self.now, bytes);
+        self.window.size()
+    }
+}
+
+#[test]
+fn queue_cuts_the_window_until_it_is_gone() {
+    let mut link = Link::new();
+    let full = link.window.size();
+
+    assert_eq!(link.round(600), full / 4);
+    assert_eq!(link.round(600), full / 16);
+    assert!((0..20).map(|_| link.round(100)).last() > Some(full));
+}
+
+#[test]
+fn foreign_delay_is_tested_again_in_the_next_minute() {
+    let mut link = Link::new();
+
+    let is_cut = |_: &u32| link.window.size() > link.round(1000);
+    assert_eq!(Vec::from_iter((0..80).filter(is_cut)), [0, 1, 2, 3, 59, 60, 61, 62]);
+}
+
+#[test]
+fn loss_cuts_the_window_only_with_a_queue_or_beyond_its_budget() {
+    let mut link = Link::new();
+    let full = link.window.size();
+    assert_eq!(link.lose(1200), full);
+
+    let queued = link.round(150);
+    assert!(link.lose(1200) < queued * 2 / 3);
+
+    let mut link = Link::new();
+    assert_eq!(link.lose(12_000), (full as f64 * LOSS_FACTOR) as u64);
+}
+
+#[test]
+fn idle_link_keeps_only_a_short_burst() {
+    let mut link = Link::new();
+    let full = link.window.size();
+
+    link.window.on_sent(link.now + Duration::from_secs(2));
+    assert!(link.window.size().abs_diff(full * 3 / 10) <= 1);
+}
