@@ -32,5 +32,8 @@ pub use crate::{
         sync::{Differences, RemoteNode, SyncRequest, SyncResponse, compare, respond},
     },
     rings::{Ids, Rings},
-    util::rate_limit::{RateLimit, TokenBucket},
+    util::{
+        duplicates::Duplicates,
+        rate_limit::{RateLimit, TokenBucket},
+    },
 };

@@ -1,5 +1,6 @@
 //! Data structures that implement no protocol rule.
 
+pub(crate) mod duplicates;
 pub(crate) mod id_map;
 pub(crate) mod rate_limit;
 pub(crate) mod read;

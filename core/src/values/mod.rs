@@ -61,7 +61,7 @@ use completeness::Completeness;
 use core::time::Duration;
 use overdue::Overdue;
 use own::LocalValues;
-use requests::{Due, Request, Requests};
+use requests::{Due, Request, Requests, Timers};
 use stored::SetStore;
 
 /// All published values known to this member.
@@ -453,7 +453,7 @@ impl Values {
         ctx: &ValuesContext<'_>,
     ) {
         if self.store.may_fetch(&id, ctx) {
-            self.requests.add(id, from, version, ctx.now);
+            self.requests.add(id, from, version);
         }
     }
 
@@ -510,7 +510,11 @@ impl Values {
     /// Sends the requests that are due, in one frame per peer.
     fn send_requests(&mut self, ctx: &mut ValuesContext<'_>) {
         let base = |id: &MemberId| self.store.may_fetch(id, ctx).then(|| self.store.version(id));
-        let due = self.requests.due(base, ctx.members.slow_gossip_time(), ctx.now);
+        let is_down = |id: &MemberId| {
+            let members = ctx.members;
+            members.ix(id).is_some_and(|ix| members.is_skippable(ix) || members.is_suspected(ix))
+        };
+        let due = self.requests.due(base, is_down, Timers::of(ctx.members), ctx.now);
 
         let mut wants: BTreeMap<MemberId, Vec<AdvertisedSet>> = BTreeMap::new();
         for Due { peer, owner, base } in due {
@@ -573,6 +577,9 @@ impl Values {
 
         let update = Update { owner, hash: *set.head().hash(), was_pushed: pushed_on.is_some() };
         let is_accepted = self.accept(set, ctx);
+        if is_accepted && pushed_on.is_none() {
+            self.requests.on_new(&from, change.pairs.len(), ctx.now);
+        }
         Ok((is_accepted && !is_backlog).then_some(update))
     }
 
@@ -623,6 +630,8 @@ impl Values {
         };
 
         if version <= base {
+            self.requests.on_duplicate(from, change.pairs.len(), ctx.neighbours.len(), ctx.now);
+
             // After a bad delta, only a new set or the timeout frees the slot, which bounds the
             // hashing that a peer can cause.
             let kept = request.failed_delta.is_some().then_some(request);
@@ -960,7 +969,7 @@ impl Values {
     /// Returns the next timer deadline.
     pub(crate) fn next(&self, ctx: &ValuesContext<'_>) -> Option<Mono> {
         let local = self.local.next(publish_limit(ctx.members), ctx.now);
-        let requests = self.requests.next(ctx.members.slow_gossip_time());
+        let requests = self.requests.next(Timers::of(ctx.members), ctx.now);
         let sync = (!self.differing.is_empty()).then_some(self.next_sync);
         let timeout = ctx.members.params().slow_detection();
         let complete = self.completeness.deadline(timeout).filter(|at| *at > ctx.now);
