@@ -151,6 +151,56 @@ fn broadcasts_from_both_sides_arrive_after_partition_heals() {
 }
 
 #[test]
+fn broadcasts_that_expire_during_a_partition_are_reported_as_missed() {
+    let mut net = Simulation::new(1);
+    let members = net.start(4, |builder| builder.start());
+    net.run_for(SECOND * 10);
+    let mut broadcasts = members[3].broadcasts();
+
+    net.cut(&[3]);
+    for _ in 0..3 {
+        net.run(members[0].broadcast("lost")).expect("the broadcast is accepted");
+    }
+    net.run_for(Duration::from_mins(20));
+    net.heal();
+
+    let event = net.run(broadcasts.next());
+    assert!(matches!(event, Some(Broadcast::Missed { from: 0, to: 3, .. })), "{event:?}");
+}
+
+/// The bulk is twice what the last member's link can carry.
+#[test]
+fn bulk_of_one_author_does_not_hold_up_another() {
+    for (topics, queue) in [(1, SECOND / 10), (8, SECOND * 2)] {
+        let mut net = Simulation::new(1);
+        let link = Capacity { rate: 250_000, queue };
+        net.add_site(&[7], Some(link), Some(link));
+        let members = net.start(8, |builder| builder.start());
+        net.run_for(SECOND * 15);
+
+        let mut received = members[7].broadcasts();
+        let bulk = async {
+            for n in 0..u32::MAX {
+                let topic = members[0].topic(format!("bulk-{}", n % topics)).expect("it is short");
+                topic.broadcast(vec![7; 50_000]).await.expect("the broadcast is accepted");
+                tokio::time::sleep(SECOND / 10).await;
+            }
+        };
+        let small = async {
+            for _ in 0..12 {
+                let next = tokio::time::sleep(SECOND);
+                members[1].broadcast("small").await.expect("the broadcast is accepted");
+                tokio::time::timeout(SECOND * 2, received.next()).await.expect("it is not held up");
+                next.await;
+            }
+        };
+        net.run(async {
+            tokio::select! { biased; () = small => {}, () = bulk => {} }
+        });
+    }
+}
+
+#[test]
 fn author_resumes_and_receiver_catches_up_after_restart() {
     let mut net = Net::converged(Setup::new(6, 6).rings(5));
     for n in 0..20u64 {

@@ -87,6 +87,8 @@ pub struct AppCounters {
     pub requests_refused: u64,
     /// Broadcasts from other members passed to the application.
     pub broadcasts_in: u64,
+    /// Broadcasts that arrived although the member already had them.
+    pub broadcast_duplicates: u64,
     /// Invalid broadcasts received, including those with a bad signature.
     pub broadcast_garbage: u64,
     /// Bytes received for requests, application gossip and their responses.

@@ -4,7 +4,7 @@
 //! and broadcasts on that stream, and the acceptor sends requests. A link therefore has at most two
 //! broadcast streams, and none until there is something to announce.
 
-use super::{BroadcastEvent, BroadcastFrame, BroadcastState, FrameReader, Validator, untimely};
+use super::{BroadcastEvent, BroadcastFrame, BroadcastState, FrameReader, Validator, is_expired};
 use crate::{
     app::{
         api::BroadcastError,
@@ -113,8 +113,12 @@ impl Validator for ViewValidator<'_> {
             .is_some_and(|key| message.signed().verify(&RingVerifier, &key))
     }
 
-    fn is_untimely(&self, message: &BroadcastMessage) -> bool {
-        untimely(&self.cluster, self.now.wall, message)
+    fn is_early(&self, message: &BroadcastMessage) -> bool {
+        message.at() > self.now.wall + self.cluster.max_clock_skew()
+    }
+
+    fn is_expired(&self, message: &BroadcastMessage) -> bool {
+        is_expired(&self.cluster, self.now.wall, message)
     }
 
     fn successor(&self, ring: u8) -> Option<MemberId> {
@@ -323,7 +327,12 @@ impl Disseminator {
                     checks += usize::from(matches!(frame, BroadcastFrame::Body(..)));
                     self.broadcasts.receive(io.now.mono, from, frame, &self.validator(io));
                 }
-                Ok(None) => break,
+                Ok(None) => {
+                    if stream.reader.is_in_body() {
+                        self.broadcasts.on_partial_body(&from, io.now.mono);
+                    }
+                    break;
+                }
                 Err(_) => {
                     io.counters.broadcast_garbage += 1;
                     io.offenders.record(from, Offence::Broadcast);
@@ -334,6 +343,7 @@ impl Disseminator {
             }
         }
 
+        io.counters.broadcast_duplicates += self.broadcasts.take_duplicate_count();
         self.flush(io);
         // Charge each signature check as the number of bytes that could be read in the same time.
         read + checks * BROADCAST_CHECK_COST

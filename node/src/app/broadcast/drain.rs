@@ -259,6 +259,7 @@ impl BroadcastState {
         if !wants_history {
             let age = now.wall.since(first_start).as_millis() as u64;
             self.since = Stamp::at(now.mono).earlier_by(age);
+            self.history_until = first_start;
         }
 
         // A later entry for a series overwrites an earlier one, which is how appended positions

@@ -33,7 +33,7 @@ pub(crate) enum BroadcastFrame {
     Body(u32, Vec<u8>),
     /// Requests those of the broadcasts `first..next` that the receiver stores, up to
     /// [`BROADCAST_PULL_BYTES`](crate::limits::BROADCAST_PULL_BYTES). Replaces the series' last
-    /// request.
+    /// request, so an empty range cancels that.
     Pull { series_id: SeriesId, first: u64, next: u64 },
     /// Requests that all announcements be resent, because some were dropped for lack of capacity.
     Again,
@@ -173,6 +173,11 @@ impl FrameReader {
         self.bytes.drain(..self.consumed);
         self.consumed = 0;
         &mut self.bytes
+    }
+
+    /// Returns `true` if the incomplete frame is a broadcast.
+    pub(crate) fn is_in_body(&self) -> bool {
+        self.bytes.get(self.consumed) == Some(&TAG_BODY)
     }
 
     /// Returns the next frame, or `None` if it is incomplete. Frames longer than the largest

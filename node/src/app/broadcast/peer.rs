@@ -1,9 +1,9 @@
 //! Per-neighbour state: queued output and outstanding requests.
 
 use super::{
-    fetch::Transfer,
     frame::{TIPS_MAX, Tip},
     store::{MessageStore, Stamp},
+    uploads::Uploads,
 };
 use crate::limits::*;
 use ifrit_core::{Mono, internals::TokenBucket, records::SeriesId};
@@ -30,17 +30,20 @@ impl<T> SeriesQueue<T> {
         self.order.insert(key, (series_id, value));
     }
 
-    fn remove(&mut self, series_id: SeriesId) -> Option<(SeriesId, T)> {
+    pub(super) fn remove(&mut self, series_id: SeriesId) -> Option<(SeriesId, T)> {
         let key = self.entries.remove(&series_id)?;
         self.order.remove(&key)
     }
 
-    pub(super) fn pop(&mut self) -> Option<(SeriesId, T)> {
-        let (_, &(series_id, _)) = self.order.first_key_value()?;
-        self.remove(series_id)
+    pub(super) fn first(&self) -> Option<SeriesId> {
+        self.order.first_key_value().map(|(_, (series_id, _))| *series_id)
     }
 
-    fn is_empty(&self) -> bool {
+    fn pop(&mut self) -> Option<(SeriesId, T)> {
+        self.remove(self.first()?)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 }
@@ -55,8 +58,7 @@ pub(super) struct PeerState {
     should_send_tips: bool,
     /// Tips received from the peer that match no stored broadcast.
     pub(super) unknown: Vec<Tip>,
-    /// The peer's requests, which are served round-robin.
-    pub(super) uploads: SeriesQueue<Transfer>,
+    pub(super) uploads: Uploads,
     pub(super) uploaded: TokenBucket,
     /// Requests that have yet to be sent to the peer.
     pub(super) pulls: BTreeMap<SeriesId, Range<u64>>,
@@ -74,6 +76,11 @@ pub(super) struct PeerState {
     offers: BTreeSet<SeriesId>,
     /// The link's round trip when the peer's latest frame arrived.
     pub(super) round_trip: Duration,
+    /// The last time at which a part of a broadcast arrived from the peer.
+    pub(super) sending_at: Mono,
+    /// Time until which the peer is not probed, because it has yet to respond to a probe. Any
+    /// broadcast from the peer ends the wait.
+    pub(super) probe_at: Mono,
     /// Number of requests that have timed out since the peer's last response.
     pub(super) faults: u32,
     /// Number of requests sent solely to check for equivocation.
@@ -115,16 +122,6 @@ impl PeerState {
         let start = first.filter(|(_, is_start)| *is_start).map_or(0, |(first, _)| first);
         let end = self.confirmed.get(&series_id).map_or(start, |next| start.max(*next));
         start..end
-    }
-
-    /// Queues a response. A correct peer has at most one request per offer, so if the queue holds
-    /// twice the maximum number of offers, its oldest request is obsolete.
-    pub(super) fn queue_upload(&mut self, series_id: SeriesId, range: Range<u64>) {
-        self.uploads.remove(series_id);
-        if self.uploads.entries.len() >= 2 * BROADCAST_OFFERS_PER_PEER {
-            self.uploads.pop();
-        }
-        self.uploads.push(series_id, Transfer::new(range));
     }
 
     /// Counts a new offer if there is capacity, half of which is reserved for authors with few
@@ -202,7 +199,7 @@ impl PeerState {
 
     /// Returns `true` if there is an announcement or broadcast to send.
     pub(super) fn has_content(&self) -> bool {
-        self.should_send_tips || !self.pending_ranges.is_empty() || !self.uploads.is_empty()
+        self.should_send_tips || !self.pending_ranges.is_empty() || self.uploads.len() > 0
     }
 
     /// Returns `true` if the peer is not being ignored and has had no timeouts since its last
@@ -231,10 +228,6 @@ impl PeerState {
     #[cfg(test)]
     pub(super) fn entries(&self) -> usize {
         let series = self.pending_ranges.entries.len() + self.pending_tips.entries.len();
-        series
-            + self.unknown.len()
-            + self.uploads.entries.len()
-            + self.pulls.len()
-            + self.offers.len()
+        series + self.unknown.len() + self.uploads.len() + self.pulls.len() + self.offers.len()
     }
 }

@@ -298,28 +298,35 @@ impl MessageStore {
         is_first
     }
 
-    /// Drops expired messages, and unknown authors that have been silent for `author_ttl`. If such
-    /// an author returns, its earlier messages are too old to be redelivered.
+    /// Drops expired messages, except the last of each series, which proves to a member that was
+    /// away that it has missed broadcasts.
+    ///
+    /// Also drops unknown authors that have been silent for `author_ttl`. If such an author returns,
+    /// its earlier messages are too old to be redelivered.
     pub(super) fn prune(&mut self, now: Mono, author_ttl: Duration, validator: &impl Validator) {
-        let is_old = |sent: Stamp, message: &BroadcastMessage| {
-            Duration::from_millis(sent.age(now)) >= BROADCAST_RETENTION
-                || validator.is_untimely(message)
+        let is_old = |stored: &&Stored| {
+            Duration::from_millis(stored.sent.age(now)) >= BROADCAST_RETENTION
+                || validator.is_expired(&stored.message)
         };
-        let count_old = |series: &Series| {
-            series.stored.iter().take_while(|stored| is_old(stored.sent, &stored.message)).count()
+        let is_gone = |id: &MemberId, author: &Author| {
+            now.since(author.last_seen) >= author_ttl && !validator.knows(id)
         };
 
-        let series: Vec<_> = self.all_series().collect();
-        for series_id in series {
-            let count = self.series(series_id).map_or(0, count_old);
+        for series_id in Vec::from_iter(self.all_series()) {
+            let author = &self.authors[&series_id.author];
+            let stored = &author.series[&series_id].stored;
+            let count = if is_gone(&series_id.author, author) {
+                stored.len()
+            } else {
+                stored.iter().take(stored.len() - 1).take_while(is_old).count()
+            };
+
             for _ in 0..count {
                 self.drop_first(series_id);
             }
         }
 
-        let is_recent = |author: &Author| now.since(author.last_seen) < author_ttl;
-        self.authors
-            .retain(|id, author| author.bytes > 0 || is_recent(author) || validator.knows(id));
+        self.authors.retain(|id, author| !is_gone(id, author));
     }
 
     /// Enforces the limit of `author`, then the total limit by evicting from the author with the
@@ -340,14 +347,15 @@ impl MessageStore {
     ///
     /// Neighbours may be about to fetch the newer half of the author's messages, and those that
     /// none of them has. These are evicted last, or old messages on many topics would leave too
-    /// little room for them.
+    /// little room for them. Among old messages, the last of a series is evicted last, because it
+    /// is the only evidence of the others.
     fn drop_oldest_of(&mut self, id: MemberId, is_only_copy: impl Fn(SeriesId, u64) -> bool) {
         let author = &self.authors[&id];
         let candidates = author.series.iter().filter_map(|(series_id, series)| {
             let oldest = series.stored.front()?;
             let is_old = author.appended - oldest.offset > author.bytes as u64 / 2;
             let has_copy = !is_only_copy(*series_id, series.first());
-            Some((is_old, has_copy, series.bytes, *series_id))
+            Some((is_old && series.stored.len() > 1, is_old, has_copy, series.bytes, *series_id))
         });
 
         if let Some((.., series_id)) = candidates.max() {

@@ -3,6 +3,7 @@
 
 mod liars;
 mod net;
+mod pulls;
 
 use self::net::*;
 use super::*;

@@ -4,11 +4,11 @@
 use super::{net::*, *};
 use std::cell::Cell;
 
-fn series_of(author: u8, generation: u64) -> SeriesId {
+pub(super) fn series_of(author: u8, generation: u64) -> SeriesId {
     SeriesId { author: id(author), generation, topic: [0; 8] }
 }
 
-fn range(series_id: SeriesId, numbers: Range<u64>) -> BroadcastFrame {
+pub(super) fn range(series_id: SeriesId, numbers: Range<u64>) -> BroadcastFrame {
     BroadcastFrame::Range {
         series_id,
         first: numbers.start,
@@ -18,18 +18,18 @@ fn range(series_id: SeriesId, numbers: Range<u64>) -> BroadcastFrame {
     }
 }
 
-fn signed_message(series_id: SeriesId, sequence: u64, text: &[u8]) -> BroadcastMessage {
+pub(super) fn signed_message(series_id: SeriesId, sequence: u64, text: &[u8]) -> BroadcastMessage {
     BroadcastMessage::new(&cluster(), series_id, sequence, Wall::UNIX_EPOCH, ("", text), |body| {
         sign(series_id.author, body)
     })
 }
 
-fn body(message: &BroadcastMessage) -> BroadcastFrame {
+pub(super) fn body(message: &BroadcastMessage) -> BroadcastFrame {
     BroadcastFrame::Body(0, message.signed().bytes().to_vec())
 }
 
 /// Creates a member with the given neighbours, which send nothing unless the test injects it.
-fn with_neighbours(neighbours: Range<u8>) -> BroadcastState {
+pub(super) fn with_neighbours(neighbours: Range<u8>) -> BroadcastState {
     let mut state = BroadcastState::new(cluster(), id(0), BROADCAST_STORED_BYTES);
     for n in neighbours {
         state.add_peer(id(n));
@@ -189,7 +189,11 @@ impl Validator for CountingValidator {
         Known(u8::MAX).verifies(message)
     }
 
-    fn is_untimely(&self, _: &BroadcastMessage) -> bool {
+    fn is_early(&self, _: &BroadcastMessage) -> bool {
+        false
+    }
+
+    fn is_expired(&self, _: &BroadcastMessage) -> bool {
         false
     }
 
@@ -249,8 +253,12 @@ impl Validator for ClockedValidator {
         self.known.verifies(message)
     }
 
-    fn is_untimely(&self, message: &BroadcastMessage) -> bool {
-        untimely(&cluster(), clocks(self.now).wall, message)
+    fn is_early(&self, _: &BroadcastMessage) -> bool {
+        false
+    }
+
+    fn is_expired(&self, message: &BroadcastMessage) -> bool {
+        is_expired(&cluster(), clocks(self.now).wall, message)
     }
 
     fn successor(&self, _: u8) -> Option<MemberId> {
@@ -278,8 +286,13 @@ fn expired_broadcasts_cannot_be_replayed() {
         state.wake(now, &ClockedValidator { known: Known(9), now });
     }
     assert_eq!(state.store.next(series_id), Some(0), "author's state should have been pruned");
-    assert_eq!(replay(&mut state, now), []);
-    assert_eq!(replay(&mut with_neighbours(1..2), now), []);
+    let missed = || [BroadcastEvent::Missed { series_id, topic: String::new(), numbers: 0..2 }];
+    assert_eq!(replay(&mut state, now), missed());
+    assert_eq!(replay(&mut with_neighbours(1..2), now), missed());
+
+    let mut newcomer = with_neighbours(1..2);
+    newcomer.restore(clocks(now), &[], false);
+    assert_eq!(replay(&mut newcomer, now), []);
 }
 
 #[test]
@@ -299,7 +312,7 @@ fn briefly_unknown_author_is_not_pruned() {
         now = now + Duration::from_secs(10);
         state.wake(now, &validator(9, now));
     }
-    assert_eq!((state.store.bytes(), state.store.next(series_id)), (0, Some(1)));
+    assert_eq!(state.store.next(series_id), Some(1));
 }
 
 /// A tenth of the members are Byzantine: they send nothing, withhold bodies or corrupt them.
@@ -395,7 +408,7 @@ fn start(series_id: SeriesId, numbers: Range<u64>) -> BroadcastFrame {
 }
 
 /// Feeds frames to a member, each from the neighbour with the given number.
-fn feed(
+pub(super) fn feed(
     state: &mut BroadcastState,
     now: Mono,
     frames: impl IntoIterator<Item = (u8, BroadcastFrame)>,
@@ -419,53 +432,10 @@ fn short_offers_do_not_throttle_a_longer_one() {
 }
 
 #[test]
-fn trickle_delays_a_neighbour_behind_a_full_link_for_a_bounded_time() {
-    // Returns the second in which the correct neighbour is asked, whose link adds 1 s of delay.
-    let asked_at = |offered: Range<u64>, trickles: bool| {
-        let (mut state, series_id) = (with_neighbours(1..3), series_of(9, 1));
-        let second = |n| Mono::from_nanos((1 + n * 1000) * MS);
-        state.set_round_trip(&id(2), state.max_round_trip + Duration::from_secs(1));
-        feed(
-            &mut state,
-            second(0),
-            [(1, range(series_id, offered)), (2, range(series_id, 0..999))],
-        );
-
-        (0..999).find(|&n| {
-            let next = body(&signed_message(series_id, n, b"drip"));
-            feed(&mut state, second(n), trickles.then_some((1, next)));
-            state.wake(second(n), &Known(u8::MAX));
-            state.next_pull(second(n), &id(2)).is_some()
-        })
-    };
-
-    assert_eq!(asked_at(5000..5001, false), Some(0), "an unrelated request delays nothing");
-    assert_eq!(asked_at(0..999, false), Some(4));
-    assert_eq!(asked_at(0..999, true), Some(64));
-}
-
-#[test]
-fn gaps_do_not_renew_the_wait_of_a_neighbour_behind_a_full_link() {
-    let (mut state, series_id) = (with_neighbours(1..3), series_of(9, 1));
-    let second = |n| Mono::from_nanos((1 + n * 1000) * MS);
-    let message = |n| body(&signed_message(series_id, n, b"drip"));
-    state.set_round_trip(&id(2), state.max_round_trip + Duration::from_secs(1));
-    feed(&mut state, second(0), [(1, range(series_id, 0..999)), (2, range(series_id, 0..999))]);
-
-    // The attacker sends every other broadcast, so the correct neighbour is asked for each gap.
-    let asked_for_all = (0..998).step_by(2).find(|&n| {
-        feed(&mut state, second(n), [(1, message(n + 1))]);
-        state.next_pull(second(n), &id(2)).expect("the gap is requested");
-        feed(&mut state, second(n), [(2, message(n))]);
-        state.next_pull(second(n), &id(2)).is_some()
-    });
-    assert_eq!(asked_for_all, Some(64));
-}
-
-#[test]
 fn expired_bodies_do_not_delay_another_offer() {
     let (mut state, series_id) = (with_neighbours(1..3), series_of(9, 1));
     let now = Mono::from_nanos(MS) + 10 * BROADCAST_RETENTION;
+    state.restore(clocks(now), &[], false);
     let expired = body(&signed_message(series_id, 0, b"expired"));
     let offers =
         [(1, start(series_id, 0..1)), (2, start(series_id, 50..60)), (1, start(series_id, 0..60))];

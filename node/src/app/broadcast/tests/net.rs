@@ -42,7 +42,11 @@ impl Validator for Known {
             && signed.signature() == sign(message.series_id().author, signed.body())
     }
 
-    fn is_untimely(&self, _: &BroadcastMessage) -> bool {
+    fn is_early(&self, _: &BroadcastMessage) -> bool {
+        false
+    }
+
+    fn is_expired(&self, _: &BroadcastMessage) -> bool {
         false
     }
 
@@ -66,8 +70,12 @@ impl Validator for RingValidator {
         self.known.verifies(message)
     }
 
-    fn is_untimely(&self, message: &BroadcastMessage) -> bool {
-        self.known.is_untimely(message)
+    fn is_early(&self, _: &BroadcastMessage) -> bool {
+        false
+    }
+
+    fn is_expired(&self, message: &BroadcastMessage) -> bool {
+        self.known.is_expired(message)
     }
 
     fn successor(&self, ring: u8) -> Option<MemberId> {
