@@ -12,6 +12,7 @@
 mod audit_bound;
 mod blame;
 mod bounds;
+mod catches_up;
 mod certified;
 mod confirmed;
 mod crash_detected;
@@ -38,6 +39,7 @@ mod provoked;
 pub(crate) mod recovery;
 mod ring_order;
 mod settles;
+mod short_queues;
 mod slow;
 mod spin;
 mod spread;
@@ -131,6 +133,8 @@ pub fn all() -> Vec<(&'static str, Box<dyn Invariant>)> {
         ("not-lost", Box::<not_lost::NotLost>::default()),
         ("recovery", Box::<recovery::Recovery>::default()),
         ("settles", Box::<settles::Settles>::default()),
+        ("catches-up", Box::<catches_up::CatchesUp>::default()),
+        ("short-queues", Box::<short_queues::ShortQueues>::default()),
         ("isolation", Box::<isolation::Isolation>::default()),
         ("spread", Box::<spread::Spread>::default()),
         ("stays-dead", Box::<stays_dead::StaysDead>::default()),

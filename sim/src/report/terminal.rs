@@ -323,7 +323,7 @@ fn stats(trace: &Trace) -> Vec<String> {
         words::crashes(trace),
         excused_removals(&outcome.excused_removals).filter(|_| outcome.excused_removals.len() > 1),
         affected("full receive buffer", &outcome.overflowed),
-        affected("saturated uplink", &outcome.saturated),
+        affected("saturated link", &outcome.saturated),
         Some(format!("correct members signed {}", words::records(trace))),
         Some(format!("sent per member: {mean}/s, at most {max}/s; {}", outcome.traffic.shares())),
     ];

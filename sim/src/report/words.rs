@@ -3,7 +3,7 @@
 use super::rows::{Row, rows};
 use crate::{
     numbers,
-    run::{CallStats, CrashDetection, Operation, Violation},
+    run::{BroadcastStats, CallLatency, CallStats, CrashDetection, Operation, Violation},
     trace::{Band, ExplainedFailure, Trace},
     world::CallErrorKind,
 };
@@ -53,6 +53,7 @@ pub(super) fn headline(trace: &Trace) -> String {
         parts.push(format!("{} not met", numbers::plural(unmet, "expectation")));
     }
     parts.extend(operations(trace).map(|(operation, stats)| call_headline(operation, stats)));
+    parts.extend(outcome.broadcasts.as_ref().map(broadcast_headline));
     parts.push(removals(trace));
 
     let view = outcome.view;
@@ -88,6 +89,21 @@ fn call_headline(operation: Operation, stats: &CallStats) -> String {
     text
 }
 
+/// Summarises broadcasts, as in `30 broadcasts: 200 delivered (up to 2.5 s old), 10 missed`.
+fn broadcast_headline(stats: &BroadcastStats) -> String {
+    let sent = numbers::plural(stats.sent as usize, "broadcast");
+    let mut text = format!("{sent}: {} delivered", numbers::count(stats.delivered));
+    if let Some(age) = stats.age {
+        text += &format!(" (up to {} old)", numbers::millis(age.max_ms));
+    }
+
+    text += &format!(", {} missed", numbers::count(stats.missed));
+    if stats.outstanding > 0 {
+        text += &format!(", {} outstanding", numbers::count(stats.outstanding));
+    }
+    text
+}
+
 /// Lists failures, as in `3 timeout, 27 unreachable`.
 pub(super) fn errors(errors: &BTreeMap<CallErrorKind, u64>) -> String {
     let counts = errors.iter().map(|(error, count)| format!("{} {error}", numbers::count(*count)));
@@ -99,12 +115,7 @@ pub(super) fn call_details(trace: &Trace) -> Vec<(String, String)> {
     let mut details = Vec::new();
     for (operation, stats) in operations(trace) {
         if let Some(latency) = stats.latency {
-            let [p50, p99, max] =
-                [latency.p50_ms, latency.p99_ms, latency.max_ms].map(numbers::millis);
-            details.push((
-                format!("{} latency", operation.noun()),
-                format!("p50 {p50}, p99 {p99}, max {max}"),
-            ));
+            details.push((format!("{} latency", operation.noun()), percentiles(latency)));
         }
         if operation == Operation::Message {
             details.push((
@@ -113,7 +124,20 @@ pub(super) fn call_details(trace: &Trace) -> Vec<(String, String)> {
             ));
         }
     }
+
+    if let Some(stats) = &trace.outcome.broadcasts {
+        if let (Some(age), Some(member)) = (stats.age, stats.slowest_member) {
+            details
+                .push(("broadcast age".into(), format!("{} at member {member}", percentiles(age))));
+        }
+        details.push(("copies of each broadcast".into(), format!("{:.2}", stats.copies)));
+    }
     details
+}
+
+fn percentiles(latency: CallLatency) -> String {
+    let [p50, p99, max] = [latency.p50_ms, latency.p99_ms, latency.max_ms].map(numbers::millis);
+    format!("p50 {p50}, p99 {p99}, max {max}")
 }
 
 /// Says how often running members were removed.

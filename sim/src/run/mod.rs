@@ -10,6 +10,7 @@
 //! A timeline entry costs N²/64 word operations, and a notification takes constant time.
 
 mod active_period;
+mod broadcasts;
 mod calls;
 mod disturbances;
 mod expectations;
@@ -27,6 +28,7 @@ mod witness;
 
 pub(crate) use {calls::CallCounter, outcome::round, runner::Runner, script::CERTIFICATE_AGE};
 
+pub use broadcasts::BroadcastStats;
 pub use calls::{Completion, Operation};
 pub use expectations::{Expectation, NOT_EXERCISED};
 pub use expected_views::Expected;

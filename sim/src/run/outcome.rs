@@ -41,6 +41,9 @@ pub struct Outcome {
     pub messages: CallStats,
     /// Number of those messages that reached their recipient's application.
     pub messages_delivered: u64,
+    /// What became of the broadcasts among the calls. It is omitted if there were none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub broadcasts: Option<super::BroadcastStats>,
     /// Final view sizes of correct, running members.
     pub view: ViewSizes,
     /// Last time at which a correct member's view was wrong: 0 if none ever was, `null` if a view
@@ -66,7 +69,7 @@ pub struct Outcome {
     pub crashes: Vec<CrashDetection>,
     /// The members whose receive buffers overflowed.
     pub overflowed: Vec<usize>,
-    /// The members whose uplinks were saturated.
+    /// The members whose own uplinks, or whose site's links, were saturated.
     pub saturated: Vec<usize>,
     /// The records that correct members signed or had to rebut.
     pub records: RecordCounts,

@@ -2,9 +2,11 @@
 
 use super::{
     World,
-    loads::{Flow, Workload},
+    client::sent_at,
+    loads::{Call, CallKind, Flow, Workload},
     process::Program,
 };
+use ifrit_driver::Broadcast;
 use std::sync::Arc;
 
 impl World {
@@ -26,11 +28,16 @@ impl World {
                 });
             }
         }
+
+        if load.call == CallKind::Broadcast {
+            (0..self.len()).for_each(|member| self.listen(member));
+        }
     }
 
     /// Starts the flows of a member that have not ended, unless its current process already runs
     /// them.
     pub(crate) fn start_flows(&mut self, member: usize) {
+        self.listen(member);
         let Some(Program::Client(client)) = &mut self.processes[member].program else { return };
         let first = core::mem::replace(&mut client.known_flows, self.loads.flows.len());
 
@@ -41,5 +48,42 @@ impl World {
             }
         }
         self.wake_clients();
+    }
+
+    /// Makes a member's process report the broadcasts of all loads.
+    fn listen(&mut self, member: usize) {
+        let Some(Program::Client(client)) = &mut self.processes[member].program else { return };
+        for flow in self.loads.flows.iter().filter(|flow| flow.load.call == CallKind::Broadcast) {
+            client.listen(flow.load.topic);
+        }
+    }
+
+    /// Records a call that has ended.
+    pub(super) fn record_call(&mut self, call: Call) {
+        let Flow { load, from, .. } = &self.loads.flows[call.flow];
+        if load.call == CallKind::Broadcast && call.result.is_ok() {
+            self.loads.broadcasts.on_sent((*from, load.topic), call.began, load.bytes);
+        }
+        self.loads.calls.push(call);
+    }
+
+    /// Records what a member has received on a load's topic.
+    pub(super) fn record_broadcast(&mut self, member: usize, topic: u8, broadcast: Broadcast) {
+        let now = self.now();
+        let series = |author| (self.by_id[&author], topic);
+        let log = &mut self.loads.broadcasts;
+
+        match broadcast {
+            Broadcast::Message { author, body, .. } => {
+                log.on_delivered(member, series(author), sent_at(&body).unwrap_or(now), now);
+            }
+            Broadcast::Missed { author, from, to, .. } => {
+                log.on_missed(member, Some(series(author)), to - from, now);
+            }
+            Broadcast::Lagged { author, missed, .. } => {
+                log.on_missed(member, author.map(series), missed, now);
+            }
+            _ => {}
+        }
     }
 }

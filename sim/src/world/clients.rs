@@ -157,6 +157,7 @@ impl World {
             self.charge_node(node, inner);
         }
 
+        self.loads.broadcasts.duplicates += client.take_duplicates();
         for output in client.take_outputs() {
             match output {
                 Output::Bound(addr) => _ = self.by_addr.insert(addr, node),
@@ -174,7 +175,10 @@ impl World {
                     self.loads.stopped_messages.push((node, self.index(&to), self.now()))
                 }
                 Output::CallBegan => self.loads.calls_made += 1,
-                Output::Called(call) => self.loads.calls.push(call),
+                Output::Called(call) => self.record_call(call),
+                Output::Broadcast(topic, broadcast) => {
+                    self.record_broadcast(node, topic, broadcast)
+                }
                 Output::Left(departure) => self.loads.departures.push(departure),
             }
         }

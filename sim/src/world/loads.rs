@@ -1,6 +1,6 @@
 //! The loads of a scenario, and the outcomes of their calls.
 
-use super::CallFailure;
+use super::{CallFailure, broadcasts::BroadcastLog};
 use core::time::Duration;
 use ifrit_core::{MemberId, Mono};
 use serde::{Deserialize, Serialize};
@@ -129,6 +129,7 @@ pub(crate) struct Loads {
     /// Number of calls that have begun.
     pub(crate) calls_made: u64,
     pub(crate) calls: Vec<Call>,
+    pub(crate) broadcasts: BroadcastLog,
     pub(crate) departures: Vec<Departure>,
     pub(crate) messages: Vec<MessageBatch>,
     /// The sender, recipient and time of each message that a stopping client has failed, until it

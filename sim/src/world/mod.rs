@@ -36,6 +36,7 @@
 //! ```
 
 mod activity;
+pub(crate) mod broadcasts;
 mod ca;
 mod call_error;
 mod callers;

@@ -53,6 +53,11 @@ fn sites_settle() {
 }
 
 #[test]
+fn transfers_leave_queues_short_and_broadcasts_catch_up() {
+    assert_holds("catches-up", "transfers", 0..10);
+}
+
+#[test]
 fn applications_recover() {
     assert_recovery("recovery-of-clients", 0..2);
 }

@@ -721,6 +721,7 @@ impl<'a> Runner<'a> {
             calls: self.call_counter.stats(world.loads.calls_made),
             messages: self.message_counter.stats(self.messages.totals.requested),
             messages_delivered: self.messages.totals.delivered,
+            broadcasts: super::BroadcastStats::of(&self.state.snapshot()),
             view: view_sizes(truth, views, &self.expected),
             converged_at_s: converged_at.map(seconds),
             converged_after_s: converged_at.map(|at| round(at.since(calm).as_secs_f64())),

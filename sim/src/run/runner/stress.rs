@@ -1,5 +1,5 @@
-//! Records when the scenario stresses the cluster. Only stress excuses a saturated link, or a
-//! cluster that has not settled, so nothing here depends on what the members do.
+//! Records when the scenario stresses the cluster. Only stress excuses a cluster that has not
+//! settled, and only a fault excuses a saturated link, so nothing here depends on what the members do.
 
 use super::{RunState, Runner, SECOND};
 use crate::{
@@ -42,7 +42,7 @@ impl Runner<'_> {
             || self.disturbances.is_stressful()
             || self.scenario.adversary.iter().any(is_attacking)
         {
-            self.state.truth.record_stress(now);
+            self.state.truth.record_fault(now);
         }
         if self.delays_responses() {
             self.state.truth.delayed_at = Some(now);
@@ -123,15 +123,15 @@ impl Runner<'_> {
                 let bytes = flows * workload.concurrency as f64 * rounds * size;
                 self.record_workload(bytes, Some(load.span + load.timeout()));
             }
-            ScenarioAction::Pause { span, .. } => self.record_stress_for(*span),
+            ScenarioAction::Pause { span, .. } => self.record_fault_for(*span),
             // The copy keeps running.
-            ScenarioAction::Twin(_) => self.record_stress_for(self.scenario.until),
-            _ => self.record_stress_for(Duration::ZERO),
+            ScenarioAction::Twin(_) => self.record_fault_for(self.scenario.until),
+            _ => self.record_fault_for(Duration::ZERO),
         }
     }
 
-    fn record_stress_for(&mut self, duration: Duration) {
-        self.state.truth.record_stress(self.state.world.now() + duration);
+    fn record_fault_for(&mut self, duration: Duration) {
+        self.state.truth.record_fault(self.state.world.now() + duration);
     }
 
     /// Records a workload of this many `bytes`, which ends after `span` or else once they have been
@@ -144,7 +144,7 @@ impl Runner<'_> {
 
         let duration = span.unwrap_or(transfer);
         if transfer >= span.unwrap_or_else(|| self.state.params.slow_rtt()) {
-            self.record_stress_for(duration);
+            self.state.truth.record_stress(self.state.world.now() + duration);
         }
 
         let RunState { world, truth, .. } = &mut self.state;
@@ -165,15 +165,17 @@ impl Runner<'_> {
         shared.chain(own).chain(own)
     }
 
-    /// Tells the ground truth which links have been saturated. That excuses something only while
-    /// the cluster is stressed or settling. At any other time, the members themselves have filled
-    /// the link.
+    /// Tells the ground truth which links have been saturated. That excuses delays while the cluster
+    /// is stressed or settling, but a removal only after a fault: the members must not fill a queue
+    /// with their own transfers.
     pub(super) fn record_saturation(&mut self) {
         let RunState { world, truth, .. } = &mut self.state;
         let mut latest = None;
         for (member, at) in world.net.saturated() {
-            if truth.is_settling(at) {
+            if truth.is_recovering(at) {
                 truth.history.record_saturation(member, at);
+            }
+            if truth.is_settling(at) {
                 latest = latest.max(Some(at));
             }
         }

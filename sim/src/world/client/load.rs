@@ -1,7 +1,7 @@
 //! The callers and handlers of a scenario's [loads](Workload).
 //!
 //! A call's body starts with the size of its response and the handler's delay, so handlers need no
-//! state.
+//! state. A broadcast's body starts with the time of its call instead.
 
 use super::{Virtual, machine::Output, process::ClientProcess};
 use crate::world::{
@@ -30,6 +30,11 @@ fn body(load: &Workload) -> Bytes {
     let mut body = [load.response_bytes as u32, delay_ms].map(u32::to_be_bytes).concat();
     body.resize(body.len().max(load.bytes), 0);
     body.into()
+}
+
+/// Returns the time at which a load's broadcast was sent.
+pub(in crate::world) fn sent_at(body: &[u8]) -> Option<Mono> {
+    Some(Mono::from_nanos(u64::from_be_bytes(*body.first_chunk()?)))
 }
 
 pub(super) fn add_handlers(mut builder: Builder<Virtual>) -> Builder<Virtual> {
@@ -73,6 +78,26 @@ async fn serve(time: Virtual, context: Context, mut stream: MessageStream) -> Re
 }
 
 impl ClientProcess {
+    /// Reports the broadcasts on a load's topic from now on, unless it does so already.
+    pub(in crate::world) fn listen(&mut self, topic: u8) {
+        if !self.topics.insert(topic) {
+            return;
+        }
+
+        let (machine, mut started) = (Arc::clone(&self.machine), self.started.clone());
+        self.spawn_task(async move {
+            let client = started.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
+            let Some(client) = client else { return };
+
+            let name = Workload::topic_name(topic);
+            let mut broadcasts = client.topic(name).expect("the topic is short").broadcasts();
+            drop(client);
+            while let Some(broadcast) = broadcasts.next().await {
+                machine.output(Output::Broadcast(topic, broadcast));
+            }
+        });
+    }
+
     /// Starts the loops of the flow with this index, which report the outcome of each call.
     pub(in crate::world) fn start_flow(&self, index: usize, flow: &Flow, to: Option<MemberId>) {
         let body = body(&flow.load);
@@ -212,7 +237,10 @@ async fn call(
     time: Virtual,
 ) -> Result<(), CallFailure> {
     let response = match (load.call, to) {
-        (CallKind::Broadcast, _) => return Ok(topic.broadcast(body).await.map(drop)?),
+        (CallKind::Broadcast, _) => {
+            let now = time.machine.shared.now().as_nanos().to_be_bytes();
+            return Ok(topic.broadcast([&now, &body[now.len()..]].concat()).await.map(drop)?);
+        }
         (_, None) => {
             return Err(CallFailure::new(CallErrorKind::Unreachable, "the key has no owner"));
         }

@@ -231,6 +231,8 @@ pub(in crate::world) enum Output {
     Greeted(u64, Result<(), String>),
     Called(Call),
     CallBegan,
+    /// Something has arrived on the topic of a load with this number.
+    Broadcast(u8, ifrit_driver::Broadcast),
     /// A message to this member has failed, because its sender is stopping.
     MessageStopped(MemberId),
     Left(Departure),

@@ -27,6 +27,7 @@ pub use self::{
 };
 pub(super) use self::{
     host::{CA_IP, CA_NAME, VirtualHost},
+    load::sent_at,
     machine::{CaService, Machine, MachineState, Output, lock},
     process::ClientProcess,
     service::{GREETING, service},

@@ -21,6 +21,17 @@ impl Capacity {
     }
 }
 
+/// The state of a limited link, as invariants see it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LimitedLink {
+    /// Bytes per second.
+    pub(crate) rate: u64,
+    /// Number of members on its far side.
+    pub(crate) receivers: usize,
+    /// The time at which its queue will be empty.
+    pub(crate) busy_until: Mono,
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Bottleneck {
     capacity: Capacity,
@@ -65,6 +76,10 @@ impl Bottleneck {
         self.busy_until = done;
         self.carried += bytes;
         Some(delay)
+    }
+
+    pub(super) fn towards(&self, receivers: usize) -> LimitedLink {
+        LimitedLink { rate: self.capacity.rate, receivers, busy_until: self.busy_until }
     }
 
     pub(super) fn queue(&self) -> Duration {

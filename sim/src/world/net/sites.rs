@@ -1,6 +1,6 @@
 //! Groups of members that share an uplink and a downlink to all other members.
 
-use super::bottleneck::{Bottleneck, Capacity};
+use super::bottleneck::{Bottleneck, Capacity, LimitedLink};
 use core::time::Duration;
 use ifrit_core::Mono;
 use std::collections::BTreeSet;
@@ -86,6 +86,15 @@ impl Sites {
             let links = site.uplink.iter().chain(&site.downlink);
             let last = links.filter_map(Bottleneck::saturated_at).max();
             site.members.iter().filter_map(move |member| Some((*member, last?)))
+        })
+    }
+
+    /// Returns the sites' limited links in a cluster of this many `members`.
+    pub(super) fn links(&self, members: usize) -> impl Iterator<Item = LimitedLink> {
+        self.0.iter().flat_map(move |site| {
+            let inside = site.members.len();
+            let uplink = site.uplink.map(|link| link.towards(members.saturating_sub(inside)));
+            uplink.into_iter().chain(site.downlink.map(|link| link.towards(inside)))
         })
     }
 

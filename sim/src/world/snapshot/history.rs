@@ -45,7 +45,7 @@ impl Excuse {
             Self::Bursts => "the packets between them were lost in bursts",
             Self::SlowNetwork => "their round trips took longer than the preset allows",
             Self::Overload => "a receive buffer overflowed, or packets waited too long for a CPU",
-            Self::Bandwidth => "an uplink was saturated",
+            Self::Bandwidth => "a link was saturated",
         }
     }
 }
@@ -59,7 +59,7 @@ impl fmt::Display for Excuse {
             Self::Bursts => "bursts of loss",
             Self::SlowNetwork => "slow network",
             Self::Overload => "overload",
-            Self::Bandwidth => "saturated uplink",
+            Self::Bandwidth => "saturated link",
         })
     }
 }

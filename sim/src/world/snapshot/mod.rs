@@ -12,7 +12,7 @@ pub(crate) use history::{MemberConditions, Period};
 pub use truth::{FailedStart, GroundTruth, MemberFacts, Publication, RemovalKind};
 pub use views::Views;
 
-use super::World;
+use super::{World, broadcasts::Backlog};
 use ifrit_core::{Mono, params::Params};
 
 /// The state of a run at a point in time.
@@ -32,5 +32,20 @@ impl WorldSnapshot<'_> {
     /// Returns the current world time.
     pub fn now(&self) -> Mono {
         self.world.now()
+    }
+
+    /// Returns the loads' broadcasts that each present member still lacks. Only those count that
+    /// were sent since it joined, by authors that have been running ever since.
+    pub(crate) fn broadcast_backlogs(&self) -> impl Iterator<Item = (usize, Backlog)> {
+        let joined = |member: usize| {
+            let fact = &self.truth.facts[member];
+            fact.joined.filter(|_| fact.is_present())
+        };
+
+        (0..self.world.len()).filter_map(move |member| {
+            let own = joined(member)?;
+            let since = |author| Some(joined(author)?.max(own));
+            Some((member, self.world.loads.broadcasts.backlog(member, since)))
+        })
     }
 }

@@ -166,6 +166,8 @@ pub struct GroundTruth {
     /// Time until which the scenario has stressed the cluster so far, by a fault, an attack, a link
     /// that is too narrow, or a workload that can fill a link.
     pub stressed_until: Option<Mono>,
+    /// The same, without the workloads.
+    pub faulty_until: Option<Mono>,
     /// Time until which any workload has caused traffic so far.
     pub busy_until: Option<Mono>,
     /// Time after the stress within which the cluster must settle.
@@ -237,6 +239,7 @@ impl GroundTruth {
             last_disturbance,
             last_fault: now,
             stressed_until: None,
+            faulty_until: None,
             busy_until: None,
             settling_time: settling::bound(params),
             severed: None,
@@ -254,6 +257,17 @@ impl GroundTruth {
     /// Records that the scenario stresses the cluster at least until `until`.
     pub(crate) fn record_stress(&mut self, until: Mono) {
         self.stressed_until = self.stressed_until.max(Some(until));
+    }
+
+    /// Records a stress that is not a workload.
+    pub(crate) fn record_fault(&mut self, until: Mono) {
+        self.record_stress(until);
+        self.faulty_until = self.faulty_until.max(Some(until));
+    }
+
+    /// Like [`Self::is_settling`], but workloads do not count.
+    pub(crate) fn is_recovering(&self, at: Mono) -> bool {
+        self.faulty_until.is_some_and(|until| at < until + self.settling_time)
     }
 
     /// Returns `true` if the cluster was stressed at `at`, or still had time to settle.

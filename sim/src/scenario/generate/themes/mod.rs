@@ -6,6 +6,7 @@ mod identity;
 mod load;
 mod recovery;
 mod sites;
+mod transfers;
 
 use super::{ScenarioRng, entry_at, line, links};
 use crate::{adversary::STRATEGIES, rng, scenario::preset_name, world::quic::SENDING_STRATEGIES};
@@ -57,6 +58,7 @@ pub(super) const THEMES: &[(&str, Theme)] = &[
     ("sites", sites::sites),
     ("small", small),
     ("sparse", sparse),
+    ("transfers", transfers::transfers),
     ("twins", twins),
 ];
 

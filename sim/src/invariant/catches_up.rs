@@ -1,0 +1,90 @@
+//! Broadcasts that fit their links are current again after a fault: within the settling time, plus
+//! the time that the backlog needs on the links' spare capacity.
+//!
+//! They fit if they need at most [`USABLE`] of each link, although each may cross it once for every
+//! member on its far side. Any other load counts as a fault, because it takes an unknown share.
+
+use super::{Findings, Invariant};
+use crate::world::{
+    loads::{CallKind, Flow},
+    snapshot::WorldSnapshot,
+};
+use core::time::Duration;
+use ifrit_core::Mono;
+use std::collections::BTreeSet;
+
+/// The part of a link that is left after headers, acknowledgements and the membership protocol.
+const USABLE: f64 = 0.7;
+/// Bytes that each copy of a broadcast needs for its signature, announcements and request.
+const OVERHEAD: usize = 700;
+/// Age up to which a broadcast is current, in gossip times. It covers a few lost packets, and a
+/// large broadcast on a narrow link.
+const CURRENT_GOSSIP_TIMES: u32 = 8;
+
+#[derive(Debug, Default)]
+pub(super) struct CatchesUp {
+    /// The time from which all members must be current, or `None` during a fault.
+    due: Option<Mono>,
+    has_checked: bool,
+    reported: BTreeSet<usize>,
+}
+
+impl Invariant for CatchesUp {
+    fn was_exercised(&self, snapshot: &WorldSnapshot<'_>) -> bool {
+        self.has_checked || snapshot.world.loads.broadcasts.sent() == 0
+    }
+
+    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
+        let now = snapshot.now();
+        if snapshot.world.loads.broadcasts.sent() == 0 {
+            return;
+        }
+
+        let has_fault = snapshot.truth.faulty_until >= Some(now - Duration::from_secs(1));
+        let Some(spare) = spare_rate(snapshot).filter(|_| !has_fault) else {
+            self.due = None;
+            return;
+        };
+
+        let due = *self.due.get_or_insert_with(|| {
+            let sizes = snapshot.broadcast_backlogs().map(|(_, it)| it.bytes + it.count * OVERHEAD);
+            let backlog = Duration::from_secs_f64(sizes.max().unwrap_or(0) as f64 / spare);
+            now + snapshot.truth.settling_time + backlog
+        });
+        if now < due {
+            return;
+        }
+
+        self.has_checked = true;
+        for (member, backlog) in snapshot.broadcast_backlogs() {
+            let age = backlog.oldest.map_or(Duration::ZERO, |sent| now.since(sent));
+            let is_late = age > snapshot.params.gossip_time * CURRENT_GOSSIP_TIMES;
+            if is_late && self.reported.insert(member) {
+                let count = backlog.count;
+                let detail =
+                    format!("member {member} lacks {count} broadcasts, up to {age:.1?} old");
+                findings.violation(Some(member), detail);
+            }
+        }
+    }
+}
+
+/// Returns the bytes per second by which each member can catch up, or `None` if the loads do not
+/// fit.
+fn spare_rate(snapshot: &WorldSnapshot<'_>) -> Option<f64> {
+    let is_active =
+        |flow: &&Flow| snapshot.now() <= flow.began + flow.load.span + flow.load.timeout;
+
+    let mut demand = 0.0;
+    for Flow { load, .. } in snapshot.world.loads.flows.iter().filter(is_active) {
+        if load.call != CallKind::Broadcast {
+            return None;
+        }
+        demand += (load.concurrency * (load.bytes + OVERHEAD)) as f64 / load.interval.as_secs_f64();
+    }
+
+    let links = snapshot.world.net.limited_links(snapshot.world.len());
+    let share = links.map(|link| USABLE * link.rate as f64 / link.receivers.max(1) as f64);
+    let spare = share.fold(f64::MAX, f64::min) - demand;
+    (spare > 0.0).then_some(spare)
+}

@@ -1,0 +1,63 @@
+//! The statistics of the broadcasts of a scenario's loads.
+
+use super::{
+    outcome::{CallLatency, round},
+    stats::quantile,
+};
+use crate::world::snapshot::WorldSnapshot;
+use serde::{Deserialize, Serialize};
+
+/// What became of the broadcasts, as their receivers saw it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct BroadcastStats {
+    /// The number that their authors accepted.
+    pub sent: u64,
+    /// The number of times that one reached another member's application.
+    pub delivered: u64,
+    /// The number of times that an application was told that it had missed one.
+    pub missed: u64,
+    /// The number of times that a running member still lacked one when the run ended.
+    pub outstanding: u64,
+    /// The mean number of times that each delivered broadcast was downloaded.
+    pub copies: f64,
+    /// The time from the author's call to the delivery, or to the end of the run for the oldest
+    /// outstanding broadcast of each member. It is `null` if there is neither.
+    pub age: Option<CallLatency>,
+    /// The member with the greatest age.
+    pub slowest_member: Option<usize>,
+}
+
+impl BroadcastStats {
+    /// Returns `None` if the run has had no broadcasts.
+    pub(super) fn of(snapshot: &WorldSnapshot<'_>) -> Option<Self> {
+        let log = &snapshot.world.loads.broadcasts;
+        if log.sent() == 0 {
+            return None;
+        }
+
+        let mut ages = Vec::from_iter(log.deliveries.iter().map(|&(member, age)| (age, member)));
+        let mut outstanding = 0;
+        for (member, backlog) in snapshot.broadcast_backlogs() {
+            outstanding += backlog.count as u64;
+            ages.extend(backlog.oldest.map(|sent| (snapshot.now().since(sent), member)));
+        }
+        ages.sort_unstable();
+
+        let millis = |share| Some(round(quantile(&ages, share)?.0.as_secs_f64() * 1e3));
+        let age = || {
+            Some(CallLatency { p50_ms: millis(0.5)?, p99_ms: millis(0.99)?, max_ms: millis(1.0)? })
+        };
+        let delivered = log.deliveries.len() as u64;
+
+        Some(Self {
+            sent: log.sent() as u64,
+            delivered,
+            missed: log.missed,
+            outstanding,
+            copies: round((delivered + log.duplicates) as f64 / delivered.max(1) as f64),
+            age: age(),
+            slowest_member: ages.last().map(|(_, member)| *member),
+        })
+    }
+}
