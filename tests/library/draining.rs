@@ -236,7 +236,7 @@ fn r38_pauses_partitions_and_a_full_link_drain_nobody() {
     net.heal();
     run(&mut net, 10);
 
-    // The links' minimum congestion windows alone overflow this uplink's queue.
+    // The uploads compete for this uplink, whose queue is short.
     net.set_member_bandwidth(0, Some(100_000));
     for to in &members[1..] {
         upload(&mut net, &members[0], to.id());

@@ -365,6 +365,23 @@ fn ten_transfers_keep_the_deep_queue_of_a_narrow_link_short() {
 }
 
 #[test]
+fn large_messages_leave_streams_their_share() {
+    let mut cluster = Cluster::start(Path { mbit: 2.0, ..WIDE }, 1);
+    let (from, to) = (cluster.members[0].clone(), cluster.members[1].id());
+    let message = move || {
+        let from = from.clone();
+        async move { while from.send(to, vec![7; 60_000]).timeout(SECOND * 60).await.is_ok() {} }
+    };
+    cluster.net.run(async { (0..4).for_each(|_| _ = tokio::spawn(message())) });
+    cluster.throughput(3);
+
+    // Half of the link carries 1 MB in about 9 s.
+    let from = cluster.members[0].clone();
+    let upload = from.request(to, vec![7; 1_000_000]).timeout(SECOND * 13);
+    cluster.net.run(upload.into_future()).expect("the upload gets its share");
+}
+
+#[test]
 fn stream_window_keeps_deep_queues_within_the_patience() {
     assert_nobody_is_down(Path { mbit: 3.0, ..WIDE }, Work::Stream, &[(0, 1), (1, 0)]);
     assert_nobody_is_down(Path { mbit: 5.0, round_trip_ms: 800, ..WIDE }, Work::Stream, &[(0, 1)]);

@@ -90,6 +90,11 @@ impl LaneOut {
         self.bytes
     }
 
+    /// Returns about how many bytes have yet to be written. Length prefixes are not counted.
+    pub(super) fn unwritten(&self) -> usize {
+        self.bytes.saturating_sub(self.written)
+    }
+
     pub(super) fn is_idle(&self) -> bool {
         self.queue.is_empty()
     }

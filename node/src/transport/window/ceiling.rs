@@ -43,6 +43,11 @@ impl Ceiling {
         (round_trip > ceiling).then(|| ceiling / 2.0 / round_trip)
     }
 
+    /// Abandons the test, because the link has become idle.
+    pub(super) fn on_idle(&mut self) {
+        self.cuts = 0;
+    }
+
     /// Judges the round trip of a packet that was sent after the last cut.
     pub(super) fn judge(&mut self, round_trip: f64, now: Wall) -> Verdict {
         let cuts = std::mem::take(&mut self.cuts);

@@ -53,7 +53,7 @@ impl Delay {
 
     /// Returns the part of the round trip that may be a queue.
     pub(super) fn queue(&self) -> f64 {
-        self.sustained() - self.shortest
+        (self.sustained() - self.shortest).max(0.0)
     }
 
     /// Returns by how much the round trip has grown since the last cut.

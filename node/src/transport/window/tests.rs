@@ -14,7 +14,7 @@ struct Link {
 impl Link {
     /// Returns a link whose window has grown for six round trips of 100 ms.
     fn new() -> Self {
-        let now = Instant::now();
+        let now = crate::node::tests::network::origin();
         let mut link = Self { window: Window::new(now, MAX_ROUND_TRIP), start: now, now };
         (0..6).for_each(|_| _ = link.round(100));
         link
