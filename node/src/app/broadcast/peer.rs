@@ -115,6 +115,15 @@ impl PeerState {
         self.pulls.insert(series_id, range);
     }
 
+    /// Replaces the request for a series with an empty one, unless the peer has left too many
+    /// unread. Unlike requests, these are not bounded by the offers.
+    pub(super) fn cancel_pull(&mut self, series_id: SeriesId) {
+        self.pulls.remove(&series_id);
+        if self.pulls.len() < BROADCAST_OFFERS_PER_PEER {
+            self.pulls.insert(series_id, 0..0);
+        }
+    }
+
     /// Returns the part of a local series that the peer has confirmed. It starts after the
     /// broadcasts that predate the peer.
     pub(super) fn confirmed(&self, series_id: SeriesId, store: &MessageStore) -> Range<u64> {

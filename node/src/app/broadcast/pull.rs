@@ -124,7 +124,7 @@ impl BroadcastState {
     /// Tells a neighbour to send no more of a series.
     pub(super) fn cancel_pull(&mut self, id: MemberId, series_id: SeriesId) {
         if let Some(peer) = self.peers.get_mut(&id) {
-            peer.queue_pull(series_id, 0..0);
+            peer.cancel_pull(series_id);
             self.active.insert(id);
         }
     }
@@ -191,13 +191,16 @@ impl BroadcastState {
         let wait = if is_in_debt { self.gossip_time } else { doubled };
         let mut at = silent_since + wait.max(peer.round_trip * SILENT_ROUND_TRIPS);
 
-        if !is_in_debt {
+        // A probe for a later broadcast than the source is at would win without being faster.
+        let is_race =
+            fetch.requests_for(sequence).all(|(_, it)| it.transfer.range.start == sequence);
+        if is_race && !is_in_debt {
             at = at.min(fetch.asked_at + self.gossip_time * PROBE_INTERVAL);
         }
         at = at.max(peer.probe_at);
 
         // Every offer for a gap must be tried before the gap is reported as missed.
-        if let Some(since) = fetch.blocked_since
+        if let Some(since) = self.gap_stalled_at(fetch)
             && fetch.is_lowest(sequence)
         {
             at = at.min(since + self.gap_timeout(peer.is_trusted()) / 2);

@@ -299,7 +299,7 @@ impl MessageStore {
     }
 
     /// Drops expired messages, except the last of each series, which proves to a member that was
-    /// away that it has missed broadcasts.
+    /// away that it has missed broadcasts. These may take a quarter of the capacity.
     ///
     /// Also drops unknown authors that have been silent for `author_ttl`. If such an author returns,
     /// its earlier messages are too old to be redelivered.
@@ -312,14 +312,20 @@ impl MessageStore {
             now.since(author.last_seen) >= author_ttl && !validator.knows(id)
         };
 
+        let mut room = self.capacity / 4;
         for series_id in Vec::from_iter(self.all_series()) {
             let author = &self.authors[&series_id.author];
             let stored = &author.series[&series_id].stored;
-            let count = if is_gone(&series_id.author, author) {
-                stored.len()
-            } else {
-                stored.iter().take(stored.len() - 1).take_while(is_old).count()
-            };
+            let mut count = stored.iter().take_while(is_old).count();
+
+            if is_gone(&series_id.author, author) {
+                count = stored.len();
+            } else if count == stored.len()
+                && let Some(rest) = room.checked_sub(size(&stored[count - 1].message))
+            {
+                room = rest;
+                count -= 1;
+            }
 
             for _ in 0..count {
                 self.drop_first(series_id);

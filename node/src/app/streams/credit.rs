@@ -11,8 +11,7 @@
 //! memory, because the link's window is the sum of all grants.
 //!
 //! Every window grows to [`STREAM_BASE_WINDOW`]. It grows further only if the stream is fast and
-//! its path is long, so that a stream on a slow path neither fills a deep queue nor uses up the
-//! budget of other streams.
+//! its path is long, so that a stream on a slow path does not use up the budget of other streams.
 
 use crate::{
     app::{

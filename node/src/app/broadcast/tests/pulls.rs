@@ -102,6 +102,49 @@ fn each_trickling_attacker_delays_a_series_by_one_turn() {
 }
 
 #[test]
+fn offer_of_later_broadcasts_cannot_displace_a_source_that_is_sending() {
+    let mut state = downloading(1);
+    state.add_peer(id(2));
+    feed(&mut state, at(0), [(2, range(series(), 500..999))]);
+
+    for ms in (50..14_000).step_by(50) {
+        state.on_partial_body(&id(1), at(ms));
+        assert_eq!(pulled(&mut state, at(ms), 2), None, "after {ms} ms");
+    }
+}
+
+#[test]
+fn gap_that_is_arriving_slowly_is_not_reported_as_missed() {
+    let mut state = with_neighbours(1..3);
+    let frames = [(2, range(series(), 1..2)), (2, message(1)), (1, range(series(), 0..2))];
+    feed(&mut state, at(0), frames);
+
+    for ms in (50..10_000).step_by(50) {
+        state.on_partial_body(&id(1), at(ms));
+        state.wake(at(ms), &KNOWN);
+    }
+    assert_eq!(state.next_event(), None);
+
+    state.wake(at(14_000), &KNOWN);
+    assert!(matches!(state.next_event(), Some(BroadcastEvent::Missed { .. })));
+}
+
+#[test]
+fn cancellations_that_are_never_read_are_bounded() {
+    let mut state = with_neighbours(1..3);
+    for generation in 1..=2000 {
+        let series_id = series_of(9, generation);
+        let copy = body(&signed_message(series_id, 0, b"0"));
+        let now = at(generation * 1000);
+
+        feed(&mut state, now, [1, 2].map(|from| (from, range(series_id, 0..1))));
+        state.wake(now + state.gossip_time, &KNOWN);
+        state.receive(now + state.gossip_time, id(2), copy, &KNOWN);
+    }
+    assert!(state.peers[&id(1)].pulls.len() <= BROADCAST_OFFERS_PER_PEER);
+}
+
+#[test]
 fn gaps_do_not_prolong_a_turn() {
     let mut state = downloading(2);
 
