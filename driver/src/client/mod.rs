@@ -452,8 +452,8 @@ impl Client {
     /// cover all topics together, but each topic may queue 16 KiB despite the backlog of others.
     ///
     /// **Neither limit protects a slow link elsewhere in the cluster.** A broadcast can cross a
-    /// shared link once for every member on its far side. If that fills the link, all other traffic
-    /// on it is delayed, and the members behind it can be reported down.
+    /// shared link once for every member on its far side. If the link cannot carry that,
+    /// broadcasts arrive late, and authors share it.
     ///
     /// A receiver that cannot keep up gets [`Broadcast::Missed`], and does not slow the author.
     /// If no neighbour fetches a backlog for the detection bound (23 s by default), the call stops
@@ -464,9 +464,9 @@ impl Client {
     /// that still store them. Members store broadcasts in memory for ten minutes, up to 4 MiB and
     /// four generations per author, and lose them when they restart.
     ///
-    /// If no member stores a broadcast any more, [`Broadcast::Missed`] reports the gap when a later
-    /// broadcast of the same generation and topic arrives. If there is no such broadcast, the loss
-    /// is not reported.
+    /// Members keep the last broadcast of each topic for longer, as evidence. A member that has been
+    /// away therefore gets [`Broadcast::Missed`] for what has expired, unless all others have
+    /// restarted too.
     ///
     /// [`Client::leave`] and [`Client::stop`] wait until neighbours have taken over this member's
     /// broadcasts. They also save which broadcasts this member has received from other members. **A
@@ -475,7 +475,8 @@ impl Client {
     /// - The crashed member's last broadcasts may be lost.
     /// - After its restart, the member receives the broadcasts of the last ten minutes again, but
     ///   none from before its last clean stop. These include its own broadcasts. It can recognise a
-    ///   duplicate by its author, generation, topic and sequence number.
+    ///   duplicate by its author, generation, topic and sequence number. Older broadcasts since
+    ///   that stop are reported as missed, because the member cannot know that it had them.
     ///
     /// If the deadline of a stop cuts off a broadcast handler, the handler gets its unprocessed
     /// broadcasts after the restart, beginning with the one that it was processing. These too are
@@ -490,8 +491,8 @@ impl Client {
     /// - A Byzantine neighbour replays the broadcast.
     /// - A neighbour restarts, and the broadcast's age is less than the clock skew.
     ///
-    /// Every broadcast has a timestamp, which you can check if its age matters. A receiver discards
-    /// a broadcast that is older, by the receiver's clock, than the retention time plus the
+    /// Every broadcast has a timestamp, which you can check if its age matters. A broadcast is
+    /// reported as missed if it is older, by the receiver's clock, than the retention time plus the
     /// cluster's max clock skew.
     ///
     /// # Errors
