@@ -3,8 +3,10 @@
 //! It is twice the preset's max round-trip time, because pings miss beyond that. But if several
 //! cuts in a row do not get below it, the delay is *foreign*: that of the route, or of other
 //! traffic. The link then raises its ceiling until the wall clock's next minute begins. All links
-//! thus repeat the test together, and none takes another's queue for the route.
+//! thus repeat the test together, and none takes another's queue for the route. Only a delay that
+//! the link has always had, even when it was idle, is not tested again.
 
+use super::delay::Delay;
 use ifrit_core::Wall;
 
 /// Cuts in a row after which a delay is foreign. They leave at most a sixteenth of the window.
@@ -13,8 +15,8 @@ const CUTS: u8 = 4;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ceiling {
     normal: f64,
-    /// A higher ceiling, and the minute for which it holds.
-    raised: Option<(f64, u64)>,
+    /// A foreign round trip, and the minute in which it was found.
+    foreign: Option<(f64, u64)>,
     /// The number of cuts in a row.
     cuts: u8,
 }
@@ -32,15 +34,17 @@ pub(super) enum Verdict {
 
 impl Ceiling {
     pub(super) fn new(max_round_trip: f64) -> Self {
-        Self { normal: 2.0 * max_round_trip, raised: None, cuts: 0 }
+        Self { normal: 2.0 * max_round_trip, foreign: None, cuts: 0 }
     }
 
-    /// Returns the factor of the cut that would bring `round_trip` to half of the ceiling, if it is
+    /// Returns the factor of the cut that would bring the round trip to half of the ceiling, if it is
     /// above the ceiling.
-    pub(super) fn factor(&self, round_trip: f64, now: Wall) -> Option<f64> {
-        let raised = self.raised.filter(|(_, raised_in)| *raised_in == minute(now));
-        let ceiling = raised.map_or(self.normal, |(ceiling, _)| ceiling);
-        (round_trip > ceiling).then(|| ceiling / 2.0 / round_trip)
+    pub(super) fn factor(&self, delay: &Delay, now: Wall) -> Option<f64> {
+        let foreign = self.foreign.filter(|&(round_trip, found_in)| {
+            found_in == minute(now) || !delay.shows_queue(round_trip)
+        });
+        let ceiling = foreign.map_or(self.normal, |(round_trip, _)| 2.0 * round_trip);
+        (delay.sustained() > ceiling).then(|| ceiling / 2.0 / delay.sustained())
     }
 
     /// Abandons the test, because the link has become idle.
@@ -49,15 +53,15 @@ impl Ceiling {
     }
 
     /// Judges the round trip of a packet that was sent after the last cut.
-    pub(super) fn judge(&mut self, round_trip: f64, now: Wall) -> Verdict {
+    pub(super) fn judge(&mut self, delay: &Delay, now: Wall) -> Verdict {
         let cuts = std::mem::take(&mut self.cuts);
-        let Some(factor) = self.factor(round_trip, now) else { return Verdict::Below };
+        let Some(factor) = self.factor(delay, now) else { return Verdict::Below };
 
         if cuts < CUTS {
             self.cuts = cuts + 1;
             return Verdict::Above { factor, is_first: cuts == 0 };
         }
-        self.raised = Some((2.0 * round_trip, minute(now)));
+        self.foreign = Some((delay.sustained(), minute(now)));
         Verdict::Foreign
     }
 }

@@ -68,7 +68,11 @@ impl Delay {
     }
 
     pub(super) fn is_long(&self) -> bool {
-        self.current > self.shortest * QUEUE_FACTOR
+        self.shows_queue(self.current)
+    }
+
+    pub(super) fn shows_queue(&self, round_trip: f64) -> bool {
+        round_trip > self.shortest * QUEUE_FACTOR
     }
 
     /// Returns the factor of a cut that undoes the growth.

@@ -56,6 +56,15 @@ fn foreign_delay_is_tested_again_in_the_next_minute() {
 }
 
 #[test]
+fn long_route_is_tested_only_once() {
+    let now = crate::node::tests::network::origin();
+    let mut link = Link { window: Window::new(now, MAX_ROUND_TRIP), start: now, now };
+
+    let is_cut = |_: &u32| link.window.size() > link.round(1000);
+    assert!((0..80).filter(is_cut).all(|round| round < 4));
+}
+
+#[test]
 fn loss_cuts_the_window_only_with_a_queue_or_beyond_its_budget() {
     let mut link = Link::new();
     let full = link.window.size();
