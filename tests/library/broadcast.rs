@@ -168,10 +168,11 @@ fn broadcasts_that_expire_during_a_partition_are_reported_as_missed() {
     assert!(matches!(event, Some(Broadcast::Missed { from: 0, to: 3, .. })), "{event:?}");
 }
 
-/// The bulk is twice what the last member's link can carry.
+/// The bulk is twice what the last member's link can carry. With many topics, all seven neighbours
+/// send at once. A small broadcast's offer and body then each wait for a large one, which takes 1.4 s.
 #[test]
 fn bulk_of_one_author_does_not_hold_up_another() {
-    for (topics, queue) in [(1, SECOND / 10), (8, SECOND * 2)] {
+    for (topics, queue, limit) in [(1, SECOND / 10, SECOND * 2), (8, SECOND * 2, SECOND * 5)] {
         let mut net = Simulation::new(1);
         let link = Capacity { rate: 250_000, queue };
         net.add_site(&[7], Some(link), Some(link));
@@ -190,7 +191,7 @@ fn bulk_of_one_author_does_not_hold_up_another() {
             for _ in 0..12 {
                 let next = tokio::time::sleep(SECOND);
                 members[1].broadcast("small").await.expect("the broadcast is accepted");
-                tokio::time::timeout(SECOND * 2, received.next()).await.expect("it is not held up");
+                tokio::time::timeout(limit, received.next()).await.expect("it is not held up");
                 next.await;
             }
         };

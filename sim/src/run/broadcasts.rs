@@ -1,32 +1,10 @@
 //! The statistics of the broadcasts of a scenario's loads.
 
 use super::{
-    outcome::{CallLatency, round},
+    outcome::{BroadcastStats, CallLatency, round},
     stats::quantile,
 };
 use crate::world::snapshot::WorldSnapshot;
-use serde::{Deserialize, Serialize};
-
-/// What became of the broadcasts, as their receivers saw it.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct BroadcastStats {
-    /// The number that their authors accepted.
-    pub sent: u64,
-    /// The number of times that one reached another member's application.
-    pub delivered: u64,
-    /// The number of times that an application was told that it had missed one.
-    pub missed: u64,
-    /// The number of times that a running member still lacked one when the run ended.
-    pub outstanding: u64,
-    /// The mean number of times that each delivered broadcast was downloaded.
-    pub copies: f64,
-    /// The time from the author's call to the delivery, or to the end of the run for the oldest
-    /// outstanding broadcast of each member. It is `null` if there is neither.
-    pub age: Option<CallLatency>,
-    /// The member with the greatest age.
-    pub slowest_member: Option<usize>,
-}
 
 impl BroadcastStats {
     /// Returns `None` if the run has had no broadcasts.

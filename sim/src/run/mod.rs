@@ -28,13 +28,12 @@ mod witness;
 
 pub(crate) use {calls::CallCounter, outcome::round, runner::Runner, script::CERTIFICATE_AGE};
 
-pub use broadcasts::BroadcastStats;
 pub use calls::{Completion, Operation};
 pub use expectations::{Expectation, NOT_EXERCISED};
 pub use expected_views::Expected;
 pub use outcome::{
-    CallLatency, CallStats, ClusterSummary, CrashDetection, Detection, Outcome, Rates,
-    RecordCounts, TrafficStats, Transitions, Verdict, ViewSizes, Violation,
+    BroadcastStats, CallLatency, CallStats, ClusterSummary, CrashDetection, Detection, Outcome,
+    Rates, RecordCounts, TrafficStats, Transitions, Verdict, ViewSizes, Violation,
 };
 
 use crate::{

@@ -43,7 +43,7 @@ pub struct Outcome {
     pub messages_delivered: u64,
     /// What became of the broadcasts among the calls. It is omitted if there were none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub broadcasts: Option<super::BroadcastStats>,
+    pub broadcasts: Option<BroadcastStats>,
     /// Final view sizes of correct, running members.
     pub view: ViewSizes,
     /// Last time at which a correct member's view was wrong: 0 if none ever was, `null` if a view
@@ -160,6 +160,27 @@ pub struct CallStats {
     pub errors: BTreeMap<CallErrorKind, u64>,
     /// The latency of those that succeeded, or `null` if none did.
     pub latency: Option<CallLatency>,
+}
+
+/// What became of the broadcasts, as their receivers saw it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct BroadcastStats {
+    /// The number that their authors accepted.
+    pub sent: u64,
+    /// The number of times that one reached another member's application.
+    pub delivered: u64,
+    /// The number of times that an application was told that it had missed one.
+    pub missed: u64,
+    /// The number of times that a running member still lacked one when the run ended.
+    pub outstanding: u64,
+    /// The mean number of times that each delivered broadcast was downloaded.
+    pub copies: f64,
+    /// The time from the author's call to the delivery, or to the end of the run for the oldest
+    /// outstanding broadcast of each member. It is `null` if there is neither.
+    pub age: Option<CallLatency>,
+    /// The member with the greatest age.
+    pub slowest_member: Option<usize>,
 }
 
 /// Milliseconds from the start of a call to its success, including any back-pressure.

@@ -2,6 +2,7 @@
 
 use super::{
     frame::{TIPS_MAX, Tip},
+    queue::SeriesQueue,
     store::{MessageStore, Stamp},
     uploads::Uploads,
 };
@@ -12,41 +13,6 @@ use std::{
     ops::Range,
     time::Duration,
 };
-
-/// A FIFO queue with one entry per series. A peer's frame can add or remove any entry, so neither
-/// operation may take linear time.
-#[derive(Debug, Default)]
-pub(super) struct SeriesQueue<T = ()> {
-    order: BTreeMap<u64, (SeriesId, T)>,
-    /// The key of each series in `order`.
-    entries: BTreeMap<SeriesId, u64>,
-}
-
-impl<T> SeriesQueue<T> {
-    /// Appends an entry, or replaces the entry of the same series in place.
-    pub(super) fn push(&mut self, series_id: SeriesId, value: T) {
-        let end = self.order.last_key_value().map_or(0, |(last, _)| last + 1);
-        let key = *self.entries.entry(series_id).or_insert(end);
-        self.order.insert(key, (series_id, value));
-    }
-
-    pub(super) fn remove(&mut self, series_id: SeriesId) -> Option<(SeriesId, T)> {
-        let key = self.entries.remove(&series_id)?;
-        self.order.remove(&key)
-    }
-
-    pub(super) fn first(&self) -> Option<SeriesId> {
-        self.order.first_key_value().map(|(_, (series_id, _))| *series_id)
-    }
-
-    fn pop(&mut self) -> Option<(SeriesId, T)> {
-        self.remove(self.first()?)
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.entries.is_empty()
-    }
-}
 
 #[derive(Debug, Default)]
 pub(super) struct PeerState {
@@ -236,7 +202,7 @@ impl PeerState {
 
     #[cfg(test)]
     pub(super) fn entries(&self) -> usize {
-        let series = self.pending_ranges.entries.len() + self.pending_tips.entries.len();
+        let series = self.pending_ranges.len() + self.pending_tips.len();
         series + self.unknown.len() + self.uploads.len() + self.pulls.len() + self.offers.len()
     }
 }

@@ -3,7 +3,7 @@
 //! Authors get equal numbers of bytes, however many topics they use and however large their
 //! broadcasts are. This is start-time fair queueing. The series of one author take turns.
 
-use super::{fetch::Transfer, peer::SeriesQueue};
+use super::{fetch::Transfer, queue::SeriesQueue};
 use crate::limits::BROADCAST_OFFERS_PER_PEER;
 use ifrit_core::{MemberId, records::SeriesId};
 use std::collections::{BTreeMap, BTreeSet};
