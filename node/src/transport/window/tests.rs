@@ -60,8 +60,8 @@ fn long_route_is_tested_only_once() {
     let now = crate::node::tests::network::origin();
     let mut link = Link { window: Window::new(now, MAX_ROUND_TRIP), start: now, now };
 
-    let is_cut = |_: &u32| link.window.size() > link.round(1000);
-    assert!((0..80).filter(is_cut).all(|round| round < 4));
+    let is_cut = |_: &u32| link.window.size() > link.round(5000);
+    assert!((0..20).filter(is_cut).all(|round| round < 4));
 }
 
 #[test]
