@@ -54,7 +54,7 @@ fn sites_settle() {
 
 #[test]
 fn transfers_leave_queues_short_and_broadcasts_catch_up() {
-    assert_holds("catches-up", "transfers", 0..10);
+    assert_holds("catches-up", "transfers", 0..12);
 }
 
 #[test]
