@@ -172,9 +172,11 @@ fn broadcasts_that_expire_during_a_partition_are_reported_as_missed() {
 /// send at once. A small broadcast's offer and body then each wait for a large one, which takes 1.4 s.
 #[test]
 fn bulk_of_one_author_does_not_hold_up_another() {
-    for (topics, queue, limit) in [(1, SECOND / 10, SECOND * 2), (8, SECOND * 2, SECOND * 5)] {
+    for (topics, rate, queue) in
+        [(1, 250_000, SECOND / 10), (8, 250_000, SECOND * 2), (32, 64_000, SECOND * 2)]
+    {
         let mut net = Simulation::new(1);
-        let link = Capacity { rate: 250_000, queue };
+        let link = Capacity { rate, queue };
         net.add_site(&[7], Some(link), Some(link));
         let members = net.start(8, |builder| builder.start());
         net.run_for(SECOND * 15);
@@ -191,7 +193,7 @@ fn bulk_of_one_author_does_not_hold_up_another() {
             for _ in 0..12 {
                 let next = tokio::time::sleep(SECOND);
                 members[1].broadcast("small").await.expect("the broadcast is accepted");
-                tokio::time::timeout(limit, received.next()).await.expect("it is not held up");
+                tokio::time::timeout(SECOND * 2, received.next()).await.expect("it is not held up");
                 next.await;
             }
         };

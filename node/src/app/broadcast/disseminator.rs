@@ -1,7 +1,7 @@
 //! The disseminator, which forwards broadcasts between ring neighbours over streams.
 //!
-//! Each side opens a stream when it has something to announce. The initiator sends announcements
-//! and broadcasts on that stream, and the acceptor sends requests. A link therefore has at most two
+//! Each side opens a stream when it has something to say, and sends everything on that stream
+//! except [bulk](super::send), which goes back on the neighbour's. A link therefore has at most two
 //! broadcast streams, and none until there is something to announce.
 
 use super::{BroadcastEvent, BroadcastFrame, BroadcastState, FrameReader, Validator, is_expired};
@@ -52,9 +52,9 @@ struct BroadcastStream {
 #[derive(Debug)]
 struct Neighbour {
     link: LinkKey,
-    /// Locally opened stream, which carries outgoing announcements and broadcasts.
+    /// Locally opened stream, which carries all outgoing frames except bulk.
     local: BroadcastStream,
-    /// Stream opened by the neighbour, which carries outgoing requests.
+    /// Stream opened by the neighbour, which carries outgoing bulk.
     remote: BroadcastStream,
 }
 
@@ -294,6 +294,7 @@ impl Disseminator {
         let neighbour =
             self.neighbours.get_mut(&from).filter(|current| current.link == key.link)?;
         neighbour.remote.stream = Some(key);
+        self.broadcasts.on_stream_accepted(&from);
         io.streams.mark_readable(key);
         Some(Owner::Broadcast(from))
     }
@@ -351,11 +352,17 @@ impl Disseminator {
 
     /// Writes pending frames to a neighbour, as far as flow control allows.
     pub(crate) fn flush_to(&mut self, to: MemberId, io: &mut Io<'_>) {
+        self.write_to(to, io);
+        self.flush(io);
+    }
+
+    fn write_to(&mut self, to: MemberId, io: &mut Io<'_>) {
         let Self { broadcasts, neighbours, .. } = self;
         let Some(Neighbour { local, remote, .. }) = neighbours.get_mut(&to) else { return };
         let now = io.now.mono;
 
-        let content = || broadcasts.next_content(now, &to);
+        let content =
+            || broadcasts.next_pull(now, &to).or_else(|| broadcasts.next_content(now, &to));
         let content_result = write(local, io, content, |io| {
             io.open_stream(
                 to,
@@ -364,11 +371,9 @@ impl Disseminator {
             )
         });
 
-        // Requests refer to announcements on the neighbour's stream, so there are none until that
-        // stream exists.
-        let request_result = write(remote, io, || broadcasts.next_pull(now, &to), |_| None);
+        let bulk_result = write(remote, io, || broadcasts.next_bulk(now, &to), |_| None);
 
-        if content_result.is_err() || request_result.is_err() {
+        if content_result.is_err() || bulk_result.is_err() {
             self.disconnect(to, io);
         }
     }
@@ -376,7 +381,7 @@ impl Disseminator {
     /// Writes pending frames to all neighbours and passes new broadcasts to the application.
     fn flush(&mut self, io: &mut Io<'_>) {
         while let Some(to) = self.broadcasts.next_active() {
-            self.flush_to(to, io);
+            self.write_to(to, io);
         }
         while let Some(event) = self.broadcasts.next_event() {
             if self.draining.is_none() {

@@ -26,6 +26,7 @@ use super::{
     BroadcastState, RESTART_GAP_GOSSIP_TIMES,
     store::{Position, Stamp},
 };
+use crate::types::flow::Size;
 use ifrit_core::{MemberId, Mono, Now, Wall, params::Params, records::SeriesId};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -153,7 +154,7 @@ impl BroadcastState {
             for (id, peer) in &mut self.peers {
                 if peer.confirmed(*series_id, &self.store).end < stored.end {
                     peer.queue_range(*series_id);
-                    peer.to_confirm.insert(*series_id);
+                    peer.uploads(Size::Small).to_confirm.insert(*series_id);
                     self.active.insert(*id);
                 }
             }

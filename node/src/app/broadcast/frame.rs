@@ -1,5 +1,4 @@
-//! Framing of broadcast streams. The stream's initiator sends announcements and broadcasts; the
-//! acceptor sends requests.
+//! Framing of broadcast streams.
 //!
 //! A frame consists of a tag (u8), a length (u32) and a payload. Unknown tags are skipped for
 //! forward compatibility.

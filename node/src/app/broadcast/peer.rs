@@ -1,12 +1,13 @@
 //! Per-neighbour state: queued output and outstanding requests.
 
 use super::{
+    fetch::Transfer,
     frame::{TIPS_MAX, Tip},
     queue::SeriesQueue,
     store::{MessageStore, Stamp},
     uploads::Uploads,
 };
-use crate::limits::*;
+use crate::{limits::*, types::flow::Size};
 use ifrit_core::{Mono, internals::TokenBucket, records::SeriesId};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,7 +25,10 @@ pub(super) struct PeerState {
     should_send_tips: bool,
     /// Tips received from the peer that match no stored broadcast.
     pub(super) unknown: Vec<Tip>,
-    pub(super) uploads: Uploads,
+    /// The peer's requests that are served on the local member's stream, and those served as bulk.
+    small: Uploads,
+    bulk: Uploads,
+    pub(super) has_bulk_stream: bool,
     pub(super) uploaded: TokenBucket,
     /// Requests that have yet to be sent to the peer.
     pub(super) pulls: BTreeMap<SeriesId, Range<u64>>,
@@ -57,8 +61,6 @@ pub(super) struct PeerState {
     /// Earliest time at which all announcements may be resent to the peer.
     pub(super) resend_at: Mono,
     pub(super) is_resend_pending: bool,
-    /// The local series whose delivery position the peer has yet to be asked for.
-    pub(super) to_confirm: BTreeSet<SeriesId>,
     /// The position that the peer has confirmed in each local series.
     pub(super) confirmed: BTreeMap<SeriesId, u64>,
     /// The peer's series whose delivery position it has asked for.
@@ -75,6 +77,22 @@ impl PeerState {
             self.unknown.truncate(TIPS_MAX);
             self.needs_resync = true;
         }
+    }
+
+    pub(super) fn uploads(&mut self, class: Size) -> &mut Uploads {
+        match class {
+            Size::Small => &mut self.small,
+            Size::Large => &mut self.bulk,
+        }
+    }
+
+    /// Replaces the peer's request for a series, whose `largest` broadcast has this size.
+    pub(super) fn on_pull(&mut self, series_id: SeriesId, range: Range<u64>, largest: Size) {
+        self.small.remove(series_id);
+        self.bulk.remove(series_id);
+
+        let class = if self.has_bulk_stream { largest } else { Size::Small };
+        self.uploads(class).set(series_id, Transfer::new(range));
     }
 
     pub(super) fn queue_pull(&mut self, series_id: SeriesId, range: Range<u64>) {
@@ -174,7 +192,8 @@ impl PeerState {
 
     /// Returns `true` if there is an announcement or broadcast to send.
     pub(super) fn has_content(&self) -> bool {
-        self.should_send_tips || !self.pending_ranges.is_empty() || self.uploads.len() > 0
+        let has_uploads = self.small.len() + self.bulk.len() > 0;
+        self.should_send_tips || !self.pending_ranges.is_empty() || has_uploads
     }
 
     /// Returns `true` if the peer is not being ignored and has had no timeouts since its last
@@ -203,6 +222,7 @@ impl PeerState {
     #[cfg(test)]
     pub(super) fn entries(&self) -> usize {
         let series = self.pending_ranges.len() + self.pending_tips.len();
-        series + self.unknown.len() + self.uploads.len() + self.pulls.len() + self.offers.len()
+        let uploads = self.small.len() + self.bulk.len();
+        series + self.unknown.len() + uploads + self.pulls.len() + self.offers.len()
     }
 }

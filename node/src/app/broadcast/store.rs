@@ -2,7 +2,7 @@
 //! forwarding.
 
 use super::{Validator, frame::Tip};
-use crate::limits::*;
+use crate::{limits::*, types::flow::Size};
 use ifrit_core::{
     MemberId, Mono,
     internals::TokenBucket,
@@ -55,6 +55,8 @@ struct Series {
     /// The most recent contiguous broadcasts.
     stored: VecDeque<Stored>,
     bytes: usize,
+    /// Sequence number of the latest large broadcast.
+    last_large: Option<u64>,
     /// [`Stored::sent`] of the last broadcast that is no longer stored, if known.
     dropped: Option<Stamp>,
     /// Whether an equivocation has been reported for this series.
@@ -195,6 +197,12 @@ impl MessageStore {
         series.stored.get(index)
     }
 
+    /// Returns the size of the largest broadcast of a series, from `first` on.
+    pub(super) fn largest_from(&self, series_id: SeriesId, first: u64) -> Size {
+        let last_large = self.series(series_id).and_then(|series| series.last_large);
+        if last_large >= Some(first) { Size::Large } else { Size::Small }
+    }
+
     /// Returns the series of the stored message with the given tip.
     pub(super) fn series_of(&self, tip: &Tip) -> Option<SeriesId> {
         self.tips.get(tip).copied()
@@ -250,6 +258,10 @@ impl MessageStore {
         let offset = author.appended;
         let series = author.series.entry(series_id).or_default();
         debug_assert_eq!(series.next, message.sequence(), "messages must be appended in order");
+
+        if Size::of(message.bytes().len()) == Size::Large {
+            series.last_large = Some(series.next);
+        }
 
         // Keep the times sorted, because `first_since` bisects them.
         let previous = series.stored.back().map_or(Stamp::MIN, |stored| stored.sent);

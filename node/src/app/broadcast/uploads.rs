@@ -16,6 +16,8 @@ pub(super) struct Uploads {
     /// The virtual time: the bytes that an author with an endless backlog would have been sent.
     now: u64,
     len: usize,
+    /// The local series whose delivery position the neighbour is asked for after these requests.
+    pub(super) to_confirm: BTreeSet<SeriesId>,
 }
 
 impl Uploads {
@@ -57,7 +59,7 @@ impl Uploads {
         self.turns.insert((*turn, author));
     }
 
-    fn remove(&mut self, series_id: SeriesId) -> Option<(SeriesId, Transfer)> {
+    pub(super) fn remove(&mut self, series_id: SeriesId) -> Option<(SeriesId, Transfer)> {
         let (turn, queue) = self.authors.get_mut(&series_id.author)?;
         let request = queue.remove(series_id)?;
         self.len -= 1;
