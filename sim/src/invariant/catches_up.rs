@@ -1,5 +1,6 @@
 //! Broadcasts that fit their links are current again after a fault: within the settling time, plus
-//! the time that the backlog needs on the links' spare capacity.
+//! the time that the backlog needs on the links' spare capacity. By then, no member has received
+//! more than [`COPIES_MAX`] copies of each, on average.
 //!
 //! They fit if they need at most [`USABLE`] of each link, although each may cross it once for every
 //! member on its far side. Any other load counts as a fault, because it takes an unknown share.
@@ -20,6 +21,8 @@ const OVERHEAD: usize = 700;
 /// Age up to which a broadcast is current, in gossip times. It covers a few lost packets, and a
 /// large broadcast on a narrow link.
 const CURRENT_GOSSIP_TIMES: u32 = 8;
+/// Copies of each broadcast that a member may receive, on average.
+const COPIES_MAX: f64 = 1.2;
 
 #[derive(Debug, Default)]
 pub(super) struct CatchesUp {
@@ -55,7 +58,9 @@ impl Invariant for CatchesUp {
             return;
         }
 
-        self.has_checked = true;
+        if !std::mem::replace(&mut self.has_checked, true) {
+            check_copies(snapshot, findings);
+        }
         for (member, backlog) in snapshot.broadcast_backlogs() {
             let age = backlog.oldest.map_or(Duration::ZERO, |sent| now.since(sent));
             let is_late = age > snapshot.params.gossip_time * CURRENT_GOSSIP_TIMES;
@@ -65,6 +70,22 @@ impl Invariant for CatchesUp {
                     format!("member {member} lacks {count} broadcasts, up to {age:.1?} old");
                 findings.violation(Some(member), detail);
             }
+        }
+    }
+}
+
+/// Each neighbour may send one duplicate before its debt counts, which matters in a short series.
+fn check_copies(snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
+    let log = &snapshot.world.loads.broadcasts;
+    for (member, duplicates) in log.duplicates() {
+        let delivered = log.deliveries.iter().filter(|(to, _)| *to == member).count();
+        let allowed = (COPIES_MAX - 1.0) * delivered as f64 + snapshot.world.len() as f64;
+
+        if duplicates as f64 > allowed && snapshot.truth.facts[member].correct {
+            let detail = format!(
+                "member {member} has received {duplicates} duplicates of {delivered} broadcasts"
+            );
+            findings.violation(Some(member), detail);
         }
     }
 }

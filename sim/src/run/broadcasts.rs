@@ -27,13 +27,14 @@ impl BroadcastStats {
             Some(CallLatency { p50_ms: millis(0.5)?, p99_ms: millis(0.99)?, max_ms: millis(1.0)? })
         };
         let delivered = log.deliveries.len() as u64;
+        let duplicates: u64 = log.duplicates().map(|(_, count)| count).sum();
 
         Some(Self {
             sent: log.sent() as u64,
             delivered,
             missed: log.missed,
             outstanding,
-            copies: round((delivered + log.duplicates) as f64 / delivered.max(1) as f64),
+            copies: round((delivered + duplicates) as f64 / delivered.max(1) as f64),
             age: age(),
             slowest_member: ages.last().map(|(_, member)| *member),
         })

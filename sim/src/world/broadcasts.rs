@@ -17,8 +17,8 @@ pub(crate) struct BroadcastLog {
     pub(crate) deliveries: Vec<(usize, Duration)>,
     /// Number of broadcasts that members were told that they have missed.
     pub(crate) missed: u64,
-    /// Number of broadcasts that have arrived at a member that already had them.
-    pub(crate) duplicates: u64,
+    /// For each member, the number of broadcasts that have arrived although it already had them.
+    duplicates: BTreeMap<usize, u64>,
 }
 
 /// The broadcasts that a member has yet to receive.
@@ -32,6 +32,17 @@ pub(crate) struct Backlog {
 impl BroadcastLog {
     pub(crate) fn sent(&self) -> usize {
         self.sent.values().map(Vec::len).sum()
+    }
+
+    pub(super) fn on_duplicates(&mut self, member: usize, count: u64) {
+        if count > 0 {
+            *self.duplicates.entry(member).or_default() += count;
+        }
+    }
+
+    /// Returns the number of duplicates at each member that has had any.
+    pub(crate) fn duplicates(&self) -> impl Iterator<Item = (usize, u64)> {
+        self.duplicates.iter().map(|(member, count)| (*member, *count))
     }
 
     pub(super) fn on_sent(&mut self, series: Series, at: Mono, bytes: usize) {

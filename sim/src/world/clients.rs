@@ -157,7 +157,7 @@ impl World {
             self.charge_node(node, inner);
         }
 
-        self.loads.broadcasts.duplicates += client.take_duplicates();
+        self.loads.broadcasts.on_duplicates(node, client.take_duplicates());
         for output in client.take_outputs() {
             match output {
                 Output::Bound(addr) => _ = self.by_addr.insert(addr, node),

@@ -180,7 +180,10 @@ impl BroadcastState {
     /// asked for.
     fn probe_time(&self, now: Mono, fetch: &Fetch, id: &MemberId, sequence: u64) -> Option<Mono> {
         let peer = self.peers.get(id)?;
-        let is_in_debt = self.duplicates.is_in_debt(id, now);
+
+        // A probe that loses is wasted, and one that wins wastes what the source has in flight.
+        let mut involved = fetch.requests_for(sequence).map(|(id, _)| id).chain([id]);
+        let is_in_debt = involved.any(|id| self.duplicates.is_in_debt(id, now));
 
         let asked = || fetch.requests_for(sequence).filter_map(|(id, _)| self.peers.get(id));
         let silent_since = asked().map(|peer| peer.sending_at).fold(fetch.asked_at, Mono::max);
