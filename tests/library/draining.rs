@@ -158,11 +158,11 @@ fn r38_lossy_host_gets_no_work_until_the_loss_ends() {
 }
 
 #[test]
-fn r38_lossy_host_drains_after_its_route_has_become_longer() {
-    for delay_ms in [10, 20, 40] {
+fn r38_lossy_host_drains_although_its_route_has_become_longer() {
+    for (delay_ms, lossless_s) in [(10, 0), (40, 0), (20, 40), (40, 40)] {
         let (mut net, members) = cluster(1, 5);
         net.set_member_delay(3, MILLISECOND * delay_ms);
-        net.run_for(SECOND * 40);
+        net.run_for(SECOND * lossless_s);
 
         net.set_member_loss(3, 0.6);
         net.run_for(SECOND * 40);
@@ -173,8 +173,8 @@ fn r38_lossy_host_drains_after_its_route_has_become_longer() {
 #[test]
 fn r38_lossy_host_drains_behind_a_narrow_uplink() {
     let (mut net, members) = cluster(1, 12);
-    // A probe takes 9 ms of this uplink, so three in a burst would look like a full queue.
-    net.set_member_bandwidth(3, Some(31_250));
+    // A probe takes 24 ms of this uplink, so five in a burst would look like a full queue.
+    net.set_member_bandwidth(3, Some(12_000));
     net.run_for(SECOND * 20);
 
     net.set_member_loss(3, 0.6);

@@ -374,14 +374,13 @@ pub enum Notification {
     /// every minute until the overload ends.
     Overloaded {
         /// The factor by which this member stretches its timers. See
-        /// [`Params::cpu_slowdown`](crate::params::Params::cpu_slowdown).
+        /// [`Params::slowdown`](crate::params::Params::slowdown).
         slowdown: u32,
     },
-    /// The responses of at least two members keep taking much longer than they used to (R25). Until
-    /// [that ends](crate::view::View::is_congested), this member stretches its timers, so that it
-    /// sends less.
+    /// The responses of at least two members keep taking longer than the gossip time (R25). Until
+    /// [that ends](crate::view::View::is_congested), this member probes them more slowly.
     Congested {
-        /// The additional delay in milliseconds.
+        /// The milliseconds by which one of them exceeds the max round-trip time.
         delay_ms: u64,
     },
     /// An application message has arrived (R34).

@@ -116,7 +116,7 @@ impl fmt::Display for Notification {
             ),
             Self::Congested { delay_ms } => write!(
                 f,
-                "responses from several peers take {delay_ms} ms longer than before: check for a full link, and use the preset `wan` if that lasts"
+                "responses from several peers are about {delay_ms} ms late: check for a full link, and use the preset `wan` if that lasts"
             ),
             Self::Message { from, bytes } => {
                 write!(f, "{from} has sent a message of {} bytes", bytes.len())

@@ -34,7 +34,7 @@ use watchdog::{ClockWatchdog, LinkWatchdog, WakeWatchdog};
 pub(crate) struct HostHealth {
     clock: ClockVote,
     slowdown: Slowdown,
-    /// Whether the network was congested at the last input.
+    /// Whether the network was congested at the last sweep.
     is_congested: bool,
     persistence: Persistence,
     outcomes: Outcomes,
@@ -159,13 +159,11 @@ impl HostHealth {
     }
 
     /// Updates the slowdown with the time for which the event loop has just waited, as shown by a
-    /// late timer or by the run queue, and with the delay that any `congestion` causes (R25).
-    /// Returns `true` if the slowdown has changed.
+    /// late timer or by the run queue (R25). Returns `true` if the slowdown has changed.
     pub(crate) fn update_slowdown(
         &mut self,
         lateness: Duration,
         run_queue_delay: Duration,
-        congestion: Option<Duration>,
         members: &mut Membership,
         out: &mut Outbox,
         now: Mono,
@@ -180,12 +178,15 @@ impl HostHealth {
             out.notify(Notification::Overloaded { slowdown });
         }
 
+        members.set_slowdown(slowdown)
+    }
+
+    /// Reports the start of `congestion`, which is the delay that it causes (R25).
+    pub(crate) fn report_congestion(&mut self, congestion: Option<Duration>, out: &mut Outbox) {
         if let Some(delay) = congestion.filter(|_| !self.is_congested) {
             out.notify(Notification::Congested { delay_ms: delay.as_millis() as u64 });
         }
         self.is_congested = congestion.is_some();
-
-        members.set_slowdown(slowdown, self.is_congested)
     }
 
     pub(crate) fn is_congested(&self) -> bool {

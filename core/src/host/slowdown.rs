@@ -2,8 +2,7 @@
 //! its timers (R25).
 //!
 //! The only input is the time for which the event loop should have run but did not. Peers control
-//! the round trips, so congestion is [detected separately](crate::monitor), and causes only a
-//! small, fixed slowdown.
+//! the round trips, so those slow down only [their own paths](crate::membership::paths).
 
 use crate::{
     Mono,

@@ -11,7 +11,7 @@
 //!   one round per second.
 //! * **Maintenance** ([`Dialer::maintain`]): the rings or the join need the link. Maintenance
 //!   starts a round only after a backoff. If the last round failed, the member must also have
-//!   answered a probe since.
+//!   answered a probe since. Maintenance also waits while the member's responses are late.
 
 use super::Outbox;
 use crate::{
@@ -23,7 +23,7 @@ use crate::{
     },
     limits::{
         ADDRS_MAX, DEMAND_DIAL_INTERVAL, DIAL_ATTEMPT_DELAY, DIAL_BACKOFF_MAX, DIAL_BACKOFF_MIN,
-        DIAL_TIMEOUT, MAINTENANCE_DIALS_MAX, ROUND_REPLACEMENTS_MAX,
+        DIAL_TIMEOUT, LATE_DIAL_INTERVAL, MAINTENANCE_DIALS_MAX, ROUND_REPLACEMENTS_MAX,
     },
     membership::Membership,
     params::Params,
@@ -39,6 +39,7 @@ use core::{net::SocketAddr, time::Duration};
 /// The dials to all members.
 #[derive(Debug)]
 pub(crate) struct Dialer {
+    me: MemberId,
     peers: IdMap<Peer>,
     /// The address that last answered a probe, unless it is the first address in the member's note.
     proven: IdMap<SocketAddr>,
@@ -109,8 +110,9 @@ struct Round {
 }
 
 impl Dialer {
-    pub(crate) fn new(has_packets: bool) -> Self {
+    pub(crate) fn new(me: MemberId, has_packets: bool) -> Self {
         Self {
+            me,
             peers: IdMap::default(),
             proven: IdMap::default(),
             timers: BTreeSet::new(),
@@ -198,6 +200,9 @@ impl Dialer {
             return;
         }
         let Ok(addrs) = self.addrs_to_dial(&member, members, now) else { return };
+        if self.waits_for_path(&member, members, now) {
+            return;
+        }
 
         let peer = self.peers.get_or_insert_with(member, Peer::default);
         if peer.round.is_some() || peer.next > now {
@@ -215,6 +220,24 @@ impl Dialer {
         let params = members.params();
         self.update(member, |peer| peer.start_round(addrs, params, now));
         self.advance(member, members, out, now);
+    }
+
+    /// Returns `true` if maintenance waits because a member's responses are late, or have long been
+    /// (R25). Handshakes would keep a full queue full, and would time out in it.
+    fn waits_for_path(&self, member: &MemberId, members: &Membership, now: Mono) -> bool {
+        // All paths through a link recover at once, so each pair of members has its own offset.
+        let recovery = members.paths().recovery(member);
+        let half = recovery.end.since(recovery.start) / 2;
+        let offset = half * u32::from(member.0[5].wrapping_sub(self.me.0[5])) / 256;
+
+        match members.paths().late_since(member, now) {
+            // A path that is always late gets a rare round.
+            Some(since) => {
+                let dialed = self.peers.get(member).and_then(|peer| peer.dialed);
+                now < dialed.map_or(since, |at| at.max(since)) + LATE_DIAL_INTERVAL + offset
+            }
+            None => now < recovery.start + offset,
+        }
     }
 
     /// Returns `true` if links to ring neighbours should wait for the dials in progress.

@@ -24,6 +24,7 @@ use crate::{
     records::note::Note,
 };
 use alloc::{collections::BTreeSet, vec::Vec};
+use core::time::Duration;
 
 /// Number of relays in each round of indirect probing, so that one probe train uses every relay.
 const RELAYS_PER_ROUND: usize = INDIRECT_RELAYS_MAX / TRAIN_ROUNDS;
@@ -128,12 +129,13 @@ impl Audit {
         let now = ctx.now.mono;
         let member = note.id();
         let known_relay = prober.relay();
+        let path_delay = ctx.members.path_delay(&member, now);
 
         let mut routes = match &mut self.stage {
             Stage::Starting(_) => {
                 // This timeout exceeds the max round-trip time, so that a distant member does not
                 // cost a whole probe train in every audit.
-                self.stage = Stage::FirstProbe(now + params.slow_rtt());
+                self.stage = Stage::FirstProbe(now + params.slow_rtt() + path_delay);
 
                 // A member that needs a relay is probed on all direct routes first. Otherwise the
                 // relay's answers would conceal that a direct route works again.
@@ -147,21 +149,30 @@ impl Audit {
                 self.stage = Stage::LivenessCheck(Schedule::new(start));
                 return None;
             }
-            Stage::LivenessCheck(schedule) => match schedule.poll(params, now)? {
-                Step::Send => open_direct_routes(note, ctx),
-                Step::Failed => {
+            Stage::LivenessCheck(schedule) => {
+                schedule.crowd_if(shared.is_crowded(ctx));
+                if schedule.poll(params, path_delay, now)? == Step::Failed {
                     self.stage = Stage::Queued(now);
                     return Some(Failed::LivenessCheck);
                 }
-            },
-            Stage::Queued(_) => return None,
-            Stage::Indirect(indirect) => match indirect.schedule.poll(params, now)? {
-                Step::Send => {
-                    let relays = indirect.round(&member, known_relay, shared, ctx);
-                    [open_direct_routes(note, ctx), relays].concat()
+
+                let mut routes = open_direct_routes(note, ctx);
+                if routes.len() > 1 && !schedule.uses_link() {
+                    routes.retain(|route| *route != Route::Link);
                 }
-                Step::Failed => return Some(Failed::Indirect),
-            },
+                routes
+            }
+            Stage::Queued(_) => return None,
+            // Other audits queue for this stage, so a late member must not draw it out.
+            Stage::Indirect(indirect) => {
+                match indirect.schedule.poll(params, Duration::ZERO, now)? {
+                    Step::Send => {
+                        let relays = indirect.round(&member, known_relay, shared, ctx);
+                        [open_direct_routes(note, ctx), relays].concat()
+                    }
+                    Step::Failed => return Some(Failed::Indirect),
+                }
+            }
         };
 
         if !matches!(self.stage, Stage::FirstProbe(_)) {

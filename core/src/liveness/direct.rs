@@ -2,11 +2,11 @@
 //! (R9). Their answers do not affect the observer's verdicts.
 
 use super::{
-    Context, Path,
+    Context,
     packet::{ANY_GENERATION, Answer},
-    route::{Route, SentProbe, direct_routes, path_to},
+    route::{Route, SentProbe, direct_routes, single_route},
 };
-use crate::{MemberId, Mono, intake::trust::Trust, params::Params};
+use crate::{MemberId, Mono, intake::trust::Trust, limits::PATH_DELAY_MAX, params::Params};
 use alloc::{collections::BTreeMap, vec::Vec};
 use core::time::Duration;
 
@@ -18,22 +18,35 @@ impl DirectProbes {
     /// Sends a probe to each of a member's addresses, and over its link.
     pub(crate) fn send(&mut self, member: MemberId, ctx: &mut Context<'_>) {
         let Some(peer) = ctx.members.by_id(&member) else { return };
-        for route in direct_routes(&peer.note, ctx) {
-            let probe = SentProbe::send(&member, route, ANY_GENERATION, ctx);
-            self.0.entry(member).or_default().push((probe, ctx.now.mono));
+        self.send_on(member, direct_routes(&peer.note, ctx), ctx);
+    }
+
+    /// Sends a round of a monitor's probe train. The addresses and the link take turns, because a
+    /// ping is often missed for a queue, which a train on both would lengthen twice as much.
+    pub(crate) fn send_round(&mut self, member: MemberId, round: usize, ctx: &mut Context<'_>) {
+        let Some(peer) = ctx.members.by_id(&member) else { return };
+        let mut routes = direct_routes(&peer.note, ctx);
+        if routes.len() > 1 && routes.contains(&Route::Link) {
+            routes.retain(|route| (*route == Route::Link) == round.is_multiple_of(2));
         }
+        self.send_on(member, routes, ctx);
     }
 
     /// Sends a single probe to a member, preferably over its link.
     pub(crate) fn send_one(&mut self, member: MemberId, ctx: &mut Context<'_>) {
-        let route = match path_to(&member, ctx) {
-            Some(Path::Link(_)) => Route::Link,
-            Some(Path::Addr(addr, _)) => Route::Addr(addr),
-            None => return,
-        };
+        self.send_on(member, single_route(&member, ctx), ctx);
+    }
 
-        let probe = SentProbe::send(&member, route, ANY_GENERATION, ctx);
-        self.0.entry(member).or_default().push((probe, ctx.now.mono));
+    fn send_on(
+        &mut self,
+        member: MemberId,
+        routes: impl IntoIterator<Item = Route>,
+        ctx: &mut Context<'_>,
+    ) {
+        for route in routes {
+            let probe = SentProbe::send(&member, route, ANY_GENERATION, ctx);
+            self.0.entry(member).or_default().push((probe, ctx.now.mono));
+        }
     }
 
     /// Verifies an answer to one of these probes. Returns its signer, the probe's route and the
@@ -78,8 +91,7 @@ impl DirectProbes {
     }
 }
 
-/// Returns the time for which a probe is remembered. An answer that has waited in a deep queue
-/// still shows congestion.
+/// Returns the time for which an answer can show that a member is alive, whatever its path's delay.
 fn retention(params: &Params) -> Duration {
-    params.answer_age_max().max(params.congestion_memory())
+    params.answer_age_max() + PATH_DELAY_MAX
 }

@@ -3,10 +3,10 @@
 //! A transport may never notice that a link is dead, for example because a firewall has forgotten
 //! the connection. A *keep-alive* pings the peer, and passes as soon as anything arrives on the
 //! link. After the first ping, it follows the schedule of a liveness check (R11), so it tolerates
-//! the same pauses, packet loss and slowdown.
+//! the same pauses, packet loss, delay and slowdown.
 
 use super::schedule::{Schedule, Step};
-use crate::{MemberId, Mono, params::Params};
+use crate::{MemberId, Mono, membership::Membership, params::Params};
 use alloc::{collections::BTreeMap, vec::Vec};
 
 /// The keep-alives that are in progress.
@@ -42,10 +42,10 @@ impl KeepAlives {
         self.schedules.remove(peer);
     }
 
-    pub(crate) fn poll(&mut self, params: &Params, now: Mono) -> DueKeepAlives {
+    pub(crate) fn poll(&mut self, members: &Membership, now: Mono) -> DueKeepAlives {
         let mut due = DueKeepAlives::default();
         self.schedules.retain(|peer, schedule| {
-            let step = schedule.poll(params, now);
+            let step = schedule.poll(members.params(), members.path_delay(peer, now), now);
             match step {
                 Some(Step::Send) => due.to_ping.push(*peer),
                 Some(Step::Failed) => due.failed.push(*peer),
@@ -75,7 +75,8 @@ mod tests {
 
     #[test]
     fn r35_keep_alive_fails_only_after_two_trains_and_the_patience() {
-        let params = Params::derive(&cluster(RINGS));
+        let members = Membership::new(&cluster(RINGS), Mono(0));
+        let params = *members.params();
         let mut keep_alives = KeepAlives::default();
         assert!(keep_alives.start(id(1), &params, Mono(0)));
         assert!(!keep_alives.start(id(1), &params, Mono(0)), "one keep-alive per link");
@@ -83,7 +84,7 @@ mod tests {
         let mut pings = 0;
         let failed_at = loop {
             let now = keep_alives.next().unwrap();
-            let due = keep_alives.poll(&params, now);
+            let due = keep_alives.poll(&members, now);
             pings += due.to_ping.len();
             if due.failed == [id(1)] {
                 break now;

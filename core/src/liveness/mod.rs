@@ -38,10 +38,12 @@ mod schedule;
 mod state;
 mod subject;
 mod turns;
+mod unanswered;
 
 pub(crate) use probes::Probes;
-pub(crate) use route::Route;
+pub(crate) use route::{Route, probe_path};
 pub use state::State;
+pub(crate) use unanswered::Unanswered;
 
 use crate::{
     MemberId, Mono, Now, Rng, Wall,
@@ -107,6 +109,7 @@ pub(crate) struct Context<'a> {
     /// Whether the observer runs audits and sends alarms (R15, R16).
     pub(crate) is_auditing: bool,
     pub(crate) dialer: &'a mut Dialer,
+    pub(crate) unanswered: &'a mut Unanswered,
     pub(crate) out: &'a mut Outbox,
     pub(crate) rng: &'a mut Rng,
     pub(crate) now: Now,
@@ -148,6 +151,10 @@ struct Shared {
     started: Now,
     /// The members that are known but not live.
     not_live: BTreeSet<MemberId>,
+    /// Number of accused members whose check has needed more than one round.
+    prolonged_checks: usize,
+    /// The last time at which there were several.
+    crowded_at: Option<Mono>,
     /// Limits the rate at which liveness checks and audits start (R11).
     starts: TokenBucket,
     relays: RelayChoice,
@@ -169,6 +176,13 @@ struct Alarm {
 const STARTS: RateLimit = RateLimit::per_second(CHECKS_PER_SECOND / 100, CHECKS_PER_SECOND);
 
 impl Shared {
+    /// Returns `true` if checks must slow down for each other (R11). The queue that they cause
+    /// outlasts them, so this ends only one check later.
+    fn is_crowded(&self, ctx: &Context<'_>) -> bool {
+        let memory = ctx.members.params().crowded_check_duration();
+        self.crowded_at.is_some_and(|at| ctx.now.mono < at + memory)
+    }
+
     fn notify(&mut self, notification: Notification) {
         self.notifications.push(notification);
     }
@@ -211,7 +225,7 @@ impl Shared {
         // A slow observer reads notes late, so the limit on their age grows with the time for which
         // the observer has been slow. A stall that has ended does not raise the limit.
         let slow_for = ctx.now.mono.since(self.last_full_speed);
-        let max_age = (JUST_STARTED * params.cpu_slowdown).min(JUST_STARTED + slow_for);
+        let max_age = (JUST_STARTED * params.slowdown).min(JUST_STARTED + slow_for);
 
         let before = |at: Wall, span: Duration| at.0.saturating_sub(span.as_millis() as u64);
         let earliest = before(self.started.wall, margin).max(before(wall, max_age));
@@ -230,6 +244,8 @@ impl Liveness {
         let shared = Shared {
             started: now,
             not_live: BTreeSet::new(),
+            prolonged_checks: 0,
+            crowded_at: None,
             starts: TokenBucket::default(),
             relays: RelayChoice::default(),
             alarm: None,
@@ -269,8 +285,10 @@ impl Liveness {
         let timers = subjects.clone().filter_map(|(id, subject)| Some((subject.next()?, *id)));
         let queued =
             subjects.clone().filter_map(|(id, subject)| Some((subject.indirect_queued_at()?, *id)));
+        let prolonged = subjects.clone().filter(|(_, subject)| subject.has_prolonged_check());
         let not_live = subjects.filter(|(_, subject)| !subject.is_live()).map(|(id, _)| *id);
 
+        debug_assert_eq!(self.shared.prolonged_checks, prolonged.count(), "checks are miscounted");
         debug_assert_eq!(self.timers, timers.collect(), "a timer disagrees with its subject");
         debug_assert_eq!(
             self.indirect_audits,
@@ -474,6 +492,7 @@ impl Liveness {
             self.admit_indirect_audits(now);
         }
 
+        self.shared.prolonged_checks -= usize::from(subject.has_prolonged_check());
         subject.prober().cancel();
         self.removed.insert(*id, core::mem::take(subject.prober()));
         self.shared.not_live.remove(id);
@@ -533,8 +552,15 @@ impl Liveness {
             self.timers.remove(&(at, id));
         }
         let was_queued_at = subject.indirect_queued_at();
+        let was_prolonged = subject.has_prolonged_check();
 
         update(subject, &mut self.shared);
+
+        self.shared.prolonged_checks += usize::from(subject.has_prolonged_check());
+        self.shared.prolonged_checks -= usize::from(was_prolonged);
+        if self.shared.prolonged_checks > 1 {
+            self.shared.crowded_at = Some(now);
+        }
 
         if let Some(at) = subject.next() {
             self.timers.insert((at, id));

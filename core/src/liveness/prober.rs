@@ -143,6 +143,13 @@ impl Prober {
         });
     }
 
+    /// Slows down the running check from the start, as if others ran beside it.
+    pub(super) fn crowd(&mut self) {
+        if let Some(check) = &mut self.check {
+            check.schedule.crowd_if(true);
+        }
+    }
+
     pub(super) fn cancel(&mut self) {
         self.check = None;
     }
@@ -160,6 +167,11 @@ impl Prober {
     /// train.
     pub(super) fn is_quiet(&self) -> bool {
         self.check.as_ref().is_none_or(|check| check.schedule.is_between_trains())
+    }
+
+    pub(super) fn has_prolonged_check(&self) -> bool {
+        let decisive = self.check.as_ref().filter(|check| check.accusation.is_some());
+        decisive.is_some_and(|check| check.schedule.is_prolonged())
     }
 
     /// Returns `true` if a new prober would allow no more checks or audits than this prober, which
@@ -196,7 +208,10 @@ impl Prober {
         ctx: &mut Context<'_>,
     ) -> Option<Failed> {
         let check = self.check.as_mut()?;
-        match check.schedule.poll(ctx.members.params(), ctx.now.mono)? {
+        check.schedule.crowd_if(shared.is_crowded(ctx));
+
+        let path_delay = ctx.members.path_delay(&note.id(), ctx.now.mono);
+        match check.schedule.poll(ctx.members.params(), path_delay, ctx.now.mono)? {
             Step::Send => {
                 self.send_round(&note.id(), shared, ctx);
                 None
@@ -234,9 +249,10 @@ impl Prober {
             ctx.dialer.maintain(*member, ctx.members, ctx.out, now);
         }
 
-        // The first round omits the link. Otherwise, an answer over the link could end the check
-        // before any address is validated.
-        if ctx.out.is_connected(member) && (check.rounds_sent > 0 || routes.is_empty()) {
+        // A member that only its link reaches may need a streak of answers there (R14).
+        let is_proven = check.answered.iter().any(|matched| matched.probe.route == Route::Link);
+        let uses_link = check.schedule.uses_link() || is_proven || routes.is_empty();
+        if uses_link && ctx.out.is_connected(member) {
             routes.push(Route::Link);
         }
 
@@ -295,13 +311,20 @@ impl Prober {
 
     /// Records a verified answer. If the check has passed, ends it and returns `true`. One answer
     /// is enough, unless the member `may_be_lossy` (R14).
-    pub(super) fn on_answer(&mut self, matched: Matched, may_be_lossy: bool) -> bool {
+    pub(super) fn on_answer(
+        &mut self,
+        matched: Matched,
+        may_be_lossy: bool,
+        params: &Params,
+    ) -> bool {
         let Some(check) = &mut self.check else { return false };
         check.answered.push(matched);
 
         let has_passed = !may_be_lossy || check.is_reliable(matched.probe.route);
         if has_passed {
             self.check = None;
+        } else if matched.round + 1 == check.rounds_sent {
+            check.schedule.on_round_answered(params);
         }
         has_passed
     }

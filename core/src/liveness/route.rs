@@ -2,7 +2,8 @@
 
 use super::{
     Context, Path,
-    packet::{self, Challenge, Nonce},
+    packet::{self, ANY_GENERATION, Challenge, Nonce},
+    unanswered::Probe,
 };
 use crate::{MemberId, membership::Membership, records::note::Note};
 use alloc::vec::Vec;
@@ -42,6 +43,10 @@ impl SentProbe {
             Route::Relay(relay) => (path_to(&relay, ctx), Some(&ctx.me)),
         };
 
+        if observer.is_none() {
+            let probe = Probe { challenge, sent: ctx.now.mono, is_awaited: route != Route::Link };
+            ctx.unanswered.on_sent(*target, probe);
+        }
         if let Some(path) = path {
             path.send(packet::probe(target, &challenge, observer, &ctx.cluster), ctx.out);
         }
@@ -71,6 +76,21 @@ pub(crate) fn path_to(member: &MemberId, ctx: &mut Context<'_>) -> Option<Path> 
 
     let addr = ctx.rng.choose(&addrs)?;
     ctx.has_packets.then_some(Path::Addr(*addr, None))
+}
+
+/// Returns the route of [`path_to`].
+pub(super) fn single_route(member: &MemberId, ctx: &mut Context<'_>) -> Option<Route> {
+    Some(match path_to(member, ctx)? {
+        Path::Link(_) => Route::Link,
+        Path::Addr(addr, _) => Route::Addr(addr),
+    })
+}
+
+/// Sends a probe whose answer only measures the delay of the path (R25).
+pub(crate) fn probe_path(member: &MemberId, ctx: &mut Context<'_>) {
+    if let Some(route) = single_route(member, ctx) {
+        SentProbe::send(member, route, ANY_GENERATION, ctx);
+    }
 }
 
 pub(super) fn own_addrs(me: &MemberId, members: &Membership) -> Vec<SocketAddr> {

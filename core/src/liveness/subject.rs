@@ -156,6 +156,12 @@ impl Subject {
             .min()
     }
 
+    /// Returns `true` if the check after an accusation has needed more than one round. Audits do not
+    /// count, or every member that responds late would slow down the checks of the others.
+    pub(super) fn has_prolonged_check(&self) -> bool {
+        self.prober.has_prolonged_check()
+    }
+
     fn next_check_step(&self) -> Option<Mono> {
         self.prober.next().or(self.check_at)
     }
@@ -449,6 +455,11 @@ impl Subject {
         let start = shared.reserve_start(now);
         self.prober.start(accusation.cloned(), note, start);
 
+        // Members often return together, and nothing waits for such a check to fail.
+        if self.verdict == Verdict::Down {
+            self.prober.crowd();
+        }
+
         // An accusation that is still valid also causes the next check (R12).
         self.accusation = evidence.cloned();
     }
@@ -499,7 +510,13 @@ impl Subject {
         }
 
         self.reprobe_at = Some(now + REPROBE_DELAY);
-        if !self.reprobe_turns.take(ctx.members.params()) {
+
+        // A late response shows that the direct path works. Probes through relays, or beside a check,
+        // would only add to its load (R25).
+        let is_late = !ctx.members.path_delay(&member, now).is_zero();
+        if !self.reprobe_turns.take(ctx.members.params())
+            || (is_late && self.prober.next().is_some())
+        {
             return;
         }
 
@@ -509,10 +526,11 @@ impl Subject {
 
         let mut routes = direct_routes(note, ctx);
         routes.extend(self.prober.relay().map(Route::Relay));
-        routes.extend(shared.relays.guess(&member, ctx).into_iter().map(Route::Relay));
-
-        self.relay_in_turn = relays::next_in_turn(self.relay_in_turn, &member, ctx);
-        routes.extend(self.relay_in_turn.map(Route::Relay));
+        if !is_late {
+            routes.extend(shared.relays.guess(&member, ctx).into_iter().map(Route::Relay));
+            self.relay_in_turn = relays::next_in_turn(self.relay_in_turn, &member, ctx);
+            routes.extend(self.relay_in_turn.map(Route::Relay));
+        }
 
         let probes =
             routes.into_iter().map(|route| SentProbe::send(&member, route, ANY_GENERATION, ctx));
@@ -584,7 +602,7 @@ impl Subject {
             }
             Answered::LivenessCheck(matched) => {
                 let may_be_lossy = self.may_be_lossy();
-                if self.prober.on_answer(matched, may_be_lossy) {
+                if self.prober.on_answer(matched, may_be_lossy, ctx.members.params()) {
                     mark!(R11Passed);
                     debug!("{} has passed its liveness check by {route:?}", ctx.members.id(ix));
                     self.on_alive(ix, shared, ctx);

@@ -51,7 +51,7 @@ impl Observer {
 
     fn call(&mut self, call: impl FnOnce(&mut Liveness, &mut Context<'_>)) {
         let Self { liveness, members, cluster, out, rng, ms, .. } = self;
-        let (dialer, now) = (&mut Dialer::new(true), now(*ms));
+        let (dialer, now) = (&mut Dialer::new(id(0), true), now(*ms));
         let mut ctx = Context {
             me: id(0),
             members,
@@ -59,6 +59,7 @@ impl Observer {
             has_packets: true,
             is_auditing: true,
             dialer,
+            unanswered: &mut Unanswered::default(),
             out,
             rng,
             now,
@@ -194,7 +195,7 @@ fn r11_decisive_check_sends_every_round_to_every_address() {
 
         let probe = prober.take_probe(&nonces[0][0]).unwrap();
         prober.on_reached(probe.probe.route);
-        assert!(prober.on_answer(probe, false));
+        assert!(prober.on_answer(probe, false, observer.members.params()));
     }
 }
 
@@ -205,7 +206,7 @@ fn r11_check_without_packets_dials_despite_the_backoff() {
     let note = NoteFields { addrs, ..note_fields(&cluster, 1, 2) }.sign(&cluster, &mut DummySigner);
     members.apply_note(certificate(1), Arc::new(note.clone()), now(0));
 
-    let mut dialer = Dialer::new(false);
+    let mut dialer = Dialer::new(id(0), false);
     let mut out = Outbox::default();
     dialer.maintain(id(1), &members, &mut out, Mono(0));
     dialer.on_failed(id(1), note.addrs()[0], crate::LinkError::Refused, Mono(0));
@@ -220,6 +221,7 @@ fn r11_check_without_packets_dials_despite_the_backoff() {
         has_packets: false,
         is_auditing: true,
         dialer: &mut dialer,
+        unanswered: &mut Unanswered::default(),
         out: &mut out,
         rng: &mut rng,
         now,
@@ -306,7 +308,7 @@ fn r25_audits_and_reprobes_resume_their_pace_when_a_slowdown_ends() {
         }
 
         let mut probes_in = |seconds, slowdown| {
-            observer.members.set_slowdown(slowdown, false);
+            observer.members.set_slowdown(slowdown);
             observer.probes = 0;
             observer.run_with_audits(seconds);
             observer.probes
@@ -320,12 +322,4 @@ fn r25_audits_and_reprobes_resume_their_pace_when_a_slowdown_ends() {
             assert_eq!(probes_in(10, 1), normal);
         }
     }
-}
-
-#[test]
-fn r25_congestion_does_not_stretch_the_audit_period() {
-    let mut observer = Observer::new();
-    observer.members.set_slowdown(1, true);
-    observer.run_with_audits(80);
-    assert_eq!(observer.probes, 8);
 }

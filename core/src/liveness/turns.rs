@@ -4,8 +4,6 @@ use crate::{limits::DETECTION_SLOWDOWN_MAX, params::Params};
 
 /// Selects one in every `slowdown` turns of a periodic timer. A longer period would save as much
 /// work, but would outlast the slowdown.
-///
-/// Congestion skips no turns. Attackers can fake it, and would stretch the audit bound as a whole.
 #[derive(Debug, Default)]
 pub(super) struct Turns {
     to_skip: u32,
@@ -14,7 +12,7 @@ pub(super) struct Turns {
 impl Turns {
     /// Counts a turn. Returns `false` if it is skipped.
     pub(super) fn take(&mut self, params: &Params) -> bool {
-        let gap = params.cpu_slowdown.min(DETECTION_SLOWDOWN_MAX) - 1;
+        let gap = params.slowdown.min(DETECTION_SLOWDOWN_MAX) - 1;
         let to_skip = self.to_skip.min(gap);
 
         self.to_skip = to_skip.checked_sub(1).unwrap_or(gap);

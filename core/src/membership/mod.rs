@@ -17,6 +17,7 @@ mod digest;
 mod expiry;
 #[cfg(test)]
 pub(crate) mod fixture;
+pub(crate) mod paths;
 mod records;
 mod roster;
 pub(crate) mod shared;
@@ -56,12 +57,14 @@ use alloc::{
     vec::Vec,
 };
 use core::time::Duration;
+use paths::{Paths, Response};
 
 /// The stored records and all state derived from them. Clones share the roster, rings and hash tree
 /// copy-on-write.
 #[derive(Clone, Debug)]
 pub(crate) struct Membership {
     timing: Timing,
+    paths: Paths,
     records: Records,
     accusations: Accusations,
     tree: RecordTree,
@@ -83,6 +86,7 @@ impl Membership {
 
         Self {
             timing: Timing::new(cluster),
+            paths: Paths::default(),
             records: Records::new(cluster),
             accusations,
             tree: RecordTree::default(),
@@ -131,8 +135,27 @@ impl Membership {
     }
 
     /// Sets [`Params::slowdown`]. Returns `true` if it has changed.
-    pub(crate) fn set_slowdown(&mut self, cpu_slowdown: u32, is_congested: bool) -> bool {
-        self.timing.set_slowdown(cpu_slowdown, is_congested)
+    pub(crate) fn set_slowdown(&mut self, slowdown: u32) -> bool {
+        self.timing.set_slowdown(slowdown)
+    }
+
+    pub(crate) fn paths(&self) -> &Paths {
+        &self.paths
+    }
+
+    /// Returns the current delay of the path to a peer, which is normally zero (R25).
+    pub(crate) fn path_delay(&self, peer: &MemberId, now: Mono) -> Duration {
+        self.paths.delay(peer, now)
+    }
+
+    /// Adapts the delay of a path to an authentic response (R25). Returns `true` if the peer should
+    /// be probed again.
+    pub(crate) fn on_response(&mut self, peer: MemberId, response: Response, now: Mono) -> bool {
+        self.paths.on_response(peer, response, self.timing.params(), now)
+    }
+
+    pub(crate) fn sweep_paths(&mut self, now: Mono) {
+        self.paths.sweep(self.timing.params(), now);
     }
 
     /// Applies the CA's change to the parameters (R18).

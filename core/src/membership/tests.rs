@@ -137,7 +137,7 @@ proptest! {
 
         for (record, wait) in steps {
             ms += wait;
-            state.set_slowdown(if wait % 7 == 0 { 2 } else { 1 }, false);
+            state.set_slowdown(if wait % 7 == 0 { 2 } else { 1 });
             fire_all(&mut state, now(ms));
             offer(&mut state, &cluster, &record, now(ms));
             state.accusations.force_oracle();
@@ -301,11 +301,11 @@ fn r5_member_becomes_skippable_exactly_at_rebuttal_timeout() {
     fire_all(&mut state, now(SETTLED + 10 + timeout - 1));
     assert!(!state.is_skippable(ix(&state, 0)));
 
-    state.set_slowdown(2, false);
+    state.set_slowdown(2);
     fire_all(&mut state, now(SETTLED + 10 + timeout));
     assert!(!state.is_skippable(ix(&state, 0)), "a slow member waits longer");
 
-    state.set_slowdown(1, false);
+    state.set_slowdown(1);
     fire_all(&mut state, now(SETTLED + 10 + timeout));
     assert!(state.is_skippable(ix(&state, 0)));
 
@@ -338,7 +338,7 @@ fn r25_rebuttal_timeout_is_at_most_eight_times_as_long() {
     let gossip_time = state.gossip_time();
 
     state.accuse(accuse(&cluster, near, 0, 0, 1), now(10).mono);
-    state.set_slowdown(crate::limits::SLOWDOWN_MAX, false);
+    state.set_slowdown(crate::limits::SLOWDOWN_MAX);
     assert_eq!(
         state.next_timer(),
         Some(now(0).mono + gossip_time + state.params().rebuttal_timeout * 8)

@@ -2,7 +2,7 @@
 
 use crate::{
     Mono,
-    limits::{CONGESTION_SLOWDOWN, SLOWDOWN_MAX},
+    limits::SLOWDOWN_MAX,
     params::{ClusterParams, Params},
 };
 
@@ -23,14 +23,11 @@ impl Timing {
     }
 
     /// Sets the slowdown. Returns `true` if it has changed.
-    pub(super) fn set_slowdown(&mut self, cpu_slowdown: u32, is_congested: bool) -> bool {
-        debug_assert!((1..=SLOWDOWN_MAX).contains(&cpu_slowdown), "the slowdown must be in range");
-        let slowdown =
-            if is_congested { cpu_slowdown.max(CONGESTION_SLOWDOWN) } else { cpu_slowdown };
+    pub(super) fn set_slowdown(&mut self, slowdown: u32) -> bool {
+        debug_assert!((1..=SLOWDOWN_MAX).contains(&slowdown), "the slowdown must be in range");
 
         let has_changed = self.params.slowdown != slowdown;
         self.params.slowdown = slowdown;
-        self.params.cpu_slowdown = cpu_slowdown;
         has_changed
     }
 
@@ -48,7 +45,6 @@ impl Timing {
             max_round_trip: old.max_round_trip.max(new.max_round_trip),
             note_spread: old.note_spread.max(new.note_spread),
             slowdown: old.slowdown,
-            cpu_slowdown: old.cpu_slowdown,
             ..new
         };
         self.pending = Some((now + self.params.rebuttal_timeout * 2, new));
@@ -57,8 +53,7 @@ impl Timing {
     /// Ends the transition after a change, once it has elapsed. Returns `true` if it does.
     pub(super) fn settle(&mut self, now: Mono) -> bool {
         let Some((_, params)) = self.pending.take_if(|(at, _)| *at <= now) else { return false };
-        let Params { slowdown, cpu_slowdown, .. } = self.params;
-        self.params = Params { slowdown, cpu_slowdown, ..params };
+        self.params = Params { slowdown: self.params.slowdown, ..params };
         true
     }
 }

@@ -36,8 +36,9 @@ const CHECK_ROUNDS_MAX: u32 = 64;
 /// Number of probes after which a check ends if most of them were answered, because some path must
 /// then be good.
 const EARLY_VETO_PROBES: u32 = 16;
-/// Delay beyond a path's baseline that shows a queue.
-const QUEUE_DELAY: Duration = Duration::from_millis(15);
+/// The most by which a longer route can explain a delay that accompanies heavy loss. A queue of
+/// 100 ms therefore never passes for a lossy host.
+const ROUTE_CHANGE_MAX: Duration = Duration::from_millis(90);
 /// Number of further paths that a lossy member tries in each round.
 const RECOVERY_PATHS: usize = 2;
 /// A member does not drain itself if one live member in this many is already draining.
@@ -106,6 +107,13 @@ impl Drained {
     }
 }
 
+/// Returns `true` if a round trip shows no queue on a path with this `shortest` one. The link may
+/// have been full since before this member started, so the max round-trip time applies too.
+pub(super) fn is_prompt(round_trip: Duration, shortest: Option<Duration>, params: &Params) -> bool {
+    round_trip <= params.max_round_trip
+        && shortest.is_none_or(|shortest| round_trip <= shortest + ROUTE_CHANGE_MAX)
+}
+
 impl LossDetector {
     pub(crate) fn on_ping(&mut self, is_missed: bool) {
         self.pings.add(is_missed);
@@ -125,13 +133,13 @@ impl LossDetector {
         (!is_idle).then_some(self.next_round)
     }
 
-    /// Handles the answer to a probe. `delay` is the time by which it exceeded the path's baseline.
-    pub(crate) fn on_answer(&mut self, from: &MemberId, delay: Duration) {
+    /// Handles the answer to a probe.
+    pub(crate) fn on_answer(&mut self, from: &MemberId, is_prompt: bool) {
         let Some(probed) = self.probed.get_mut(from) else { return };
         probed.is_answered = true;
 
         if let State::Checking(tally) = &mut self.state {
-            *if delay > QUEUE_DELAY { &mut tally.delayed } else { &mut tally.prompt } += 1;
+            *if is_prompt { &mut tally.prompt } else { &mut tally.delayed } += 1;
         }
     }
 
@@ -157,7 +165,7 @@ impl LossDetector {
         // A slow member cannot tell a lost answer from one that it has not read yet. With a single
         // path, the fault may be at the other end.
         let may_drain =
-            params.cpu_slowdown == 1 && monitored.len() > 1 && drained.total < drained.limit();
+            params.slowdown == 1 && monitored.len() > 1 && drained.total < drained.limit();
 
         match &mut self.state {
             State::Healthy | State::Checking(_) if !may_drain => self.reset(),
@@ -233,7 +241,7 @@ mod tests {
     const NOBODY: Drained = Drained { total: 0, lower: 0, members: 12 };
 
     /// Runs 100 rounds among 11 monitored members, all of whose pings are missed. `answer` returns
-    /// the delay of a member's answer in a round, or `None` if it is lost.
+    /// the round trip of a member's answer in a round, or `None` if it is lost.
     fn run(detector: &mut LossDetector, drained: Drained, answer: impl Fn(u8, u8) -> Option<u64>) {
         let params = Params::derive(&cluster(RINGS));
         let mut rng = RngSeed([1; 32]).rng();
@@ -245,7 +253,8 @@ mod tests {
             detector.end_round(monitored, drained, &params, &mut rng, now);
             while let Some(id) = detector.poll_probe(detector.next_round) {
                 if let Some(delay) = answer(id.0[0], round) {
-                    detector.on_answer(&id, Duration::from_millis(delay));
+                    let round_trip = Duration::from_millis(delay);
+                    detector.on_answer(&id, is_prompt(round_trip, Some(Duration::ZERO), &params));
                 }
             }
         }
@@ -299,7 +308,7 @@ mod tests {
 
     #[test]
     fn r38_full_link_or_partition_does_not_drain() {
-        assert!(!is_lossy(NOBODY, |member, round| one_in_five(member, round).map(|_| 50)));
+        assert!(!is_lossy(NOBODY, |member, round| one_in_five(member, round).map(|_| 100)));
         assert!(!is_lossy(NOBODY, |_, _| None));
     }
 

@@ -2,8 +2,7 @@
 
 use super::{Monitor, Target};
 use crate::{
-    MemberId, api::action::Notification, limits::DISTANT_SAMPLES, links::Outbox, params::Params,
-    records::mask::Mask,
+    MemberId, api::action::Notification, links::Outbox, params::Params, records::mask::Mask,
 };
 use core::time::Duration;
 
@@ -28,12 +27,6 @@ impl RoundTrip {
     /// because of jitter.
     pub(super) fn expected(&self) -> Duration {
         self.last.max(self.mean)
-    }
-
-    /// Returns `true` if the samples lie close to their `baseline`. A transport may report a
-    /// smoothed estimate, which stays high long after a pause, but falls with every sample.
-    fn is_steady(&self, baseline: Duration) -> bool {
-        self.count >= DISTANT_SAMPLES && self.mean < baseline + baseline / 5
     }
 
     pub(super) fn add(&mut self, rtt: Duration) {
@@ -146,7 +139,7 @@ impl Monitor {
     /// this is the first member whose round trips are all too slow for the preset. Both thresholds
     /// grow while the local member is short of CPU time (R25).
     pub(crate) fn is_slow(&mut self, id: &MemberId, rtt: Duration, params: &Params) -> bool {
-        if rtt > params.slow_rtt() * params.cpu_slowdown {
+        if rtt > params.slow_rtt() * params.slowdown {
             return true;
         }
 
@@ -157,11 +150,8 @@ impl Monitor {
 
     /// Returns `true` if the round trips to a member are steady, and all too slow for the preset.
     pub(crate) fn is_distant(&self, id: &MemberId, params: &Params) -> bool {
-        let (Some(target), Some(baseline)) = (self.targets.get(id), self.paths.baseline(id)) else {
-            return false;
-        };
-        target.statistics().round_trip.is_steady(baseline)
-            && baseline > params.max_round_trip * params.cpu_slowdown
+        let steady = self.targets.get(id).and_then(Target::steady_round_trip);
+        steady.is_some_and(|rtt| rtt > params.max_round_trip * params.slowdown)
     }
 
     pub(crate) fn monitored(&self) -> impl Iterator<Item = Monitored> + '_ {
@@ -178,31 +168,5 @@ impl Monitor {
         let target =
             self.targets.get(id).filter(|target| target.is_measured() && !target.is_silent())?;
         Some(target.statistics().round_trip)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn estimate_that_decays_after_a_pause_is_not_steady() {
-        let mut round_trip = RoundTrip::default();
-        let mut estimate = Duration::from_secs(1);
-
-        while estimate > Duration::from_millis(50) {
-            round_trip.add(estimate);
-            assert!(!round_trip.is_steady(round_trip.min), "{round_trip:?}");
-            estimate = estimate * 7 / 8;
-        }
-    }
-
-    #[test]
-    fn distance_with_jitter_is_steady() {
-        let mut round_trip = RoundTrip::default();
-        for millis in [250, 231, 240] {
-            round_trip.add(Duration::from_millis(millis));
-        }
-        assert!(round_trip.is_steady(round_trip.min));
     }
 }

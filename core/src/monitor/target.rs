@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{
     MemberId, Mono, Now,
-    limits::{DETECTION_SLOWDOWN_MAX, TRAIN_ROUNDS},
+    limits::{DETECTION_SLOWDOWN_MAX, DISTANT_SAMPLES, TRAIN_ROUNDS},
     params::{PATIENCE_MAX, Params},
     records::{mask::Mask, note::Note},
 };
@@ -47,6 +47,10 @@ pub(super) struct Target {
     silence: Option<Silence>,
 
     round_trip: RoundTrip,
+    /// The delay of the path at the last step (R25).
+    path_delay: Duration,
+    /// Number of consecutive round trips that were about equally long.
+    steady_samples: u64,
     recent: RecentPings,
     /// The timeout of the latest missed ping, until it is known whether that ping was lost or late.
     missed: Option<Duration>,
@@ -136,6 +140,8 @@ impl Target {
             can_probe: false,
             silence: None,
             round_trip: RoundTrip::default(),
+            path_delay: Duration::ZERO,
+            steady_samples: 0,
             recent: RecentPings::default(),
             missed: None,
             outcome: None,
@@ -185,7 +191,14 @@ impl Target {
     }
 
     /// Handles the deadline. `delay` is the time by which signs of overload delay an accusation.
-    pub(super) fn poll(&mut self, delay: Duration, params: &Params, now: Now) -> Due {
+    pub(super) fn poll(
+        &mut self,
+        delay: Duration,
+        path_delay: Duration,
+        params: &Params,
+        now: Now,
+    ) -> Due {
+        self.path_delay = path_delay;
         let Some(mut silence) = self.silence else { return self.poll_responsive(params, now) };
 
         // A slow handshake or a slow start must not look like a crash. If the probes need a
@@ -199,11 +212,12 @@ impl Target {
         // when the accusation is due.
         let last_ping_at = accuse_at - self.timeout(params);
         let train: Duration = (1..TRAIN_ROUNDS).map(|round| self.spacing(round, params)).sum();
-        let train_at = last_ping_at - train;
+        let latest_train_at = last_ping_at - train;
+        let train_at = latest_train_at.min(silence.since + params.stretch(delay) / 2);
 
         match self.stage {
             Stage::Waiting if !silence.is_probed && train_at <= now.mono => {
-                return self.send_round(1, params, now.mono);
+                return self.send_round(1, last_ping_at, params, now.mono);
             }
             Stage::Waiting => {
                 let due = self.send_ping(params, now.mono);
@@ -216,9 +230,10 @@ impl Target {
                 return due;
             }
             Stage::Probing(sent) if sent < TRAIN_ROUNDS => {
-                return self.send_round(sent + 1, params, now.mono);
+                return self.send_round(sent + 1, last_ping_at, params, now.mono);
             }
-            Stage::Probing(_) => silence.is_probed = true,
+            // The delay may have grown during the train, and leave time for another.
+            Stage::Probing(_) => silence.is_probed = latest_train_at < now.mono,
             Stage::Pinged => silence.misses = silence.misses.saturating_add(1),
         }
         self.silence = Some(silence);
@@ -244,7 +259,7 @@ impl Target {
         if self.stage == Stage::Pinged {
             // A slow monitor cannot tell a lost response from one that its socket has dropped.
             let timeout = self.deadline.since(self.pinged);
-            self.missed = (params.cpu_slowdown == 1).then_some(timeout);
+            self.missed = (params.slowdown == 1).then_some(timeout);
             self.stage = Stage::Waiting;
             if core::mem::take(&mut self.is_sample) {
                 self.deadline = self.turn;
@@ -279,8 +294,10 @@ impl Target {
         Due::Ping
     }
 
-    fn send_round(&mut self, round: usize, params: &Params, now: Mono) -> Due {
-        let spacing = self.spacing(round, params);
+    /// Sends a round of a train whose last round is not due before `last_at`.
+    fn send_round(&mut self, round: usize, last_at: Mono, params: &Params, now: Mono) -> Due {
+        let even = last_at.since(now) / (TRAIN_ROUNDS - round).max(1) as u32;
+        let spacing = self.spacing(round, params).max(even);
         self.stage = Stage::Probing(round);
 
         // A monitor that wakes late catches up. Otherwise, each round would add its lateness to the
@@ -294,7 +311,7 @@ impl Target {
     /// Returns the time from one round of the probe train to the next. The first round is nearly
     /// always answered, so the second round waits until that answer can have arrived.
     fn spacing(&self, round: usize, params: &Params) -> Duration {
-        let spacing = params.stretch(params.monitor_spacing());
+        let spacing = params.stretch(params.monitor_spacing()).max(self.path_delay);
         if round > 1 {
             return spacing;
         }
@@ -312,19 +329,24 @@ impl Target {
         self.is_sample = false;
     }
 
-    /// Returns the time allowed for a response. It follows the member's round trips up to the
-    /// gossip time, so a member that delays its responses only slows the detection of its own
-    /// crash.
+    /// Returns the time allowed for a response. It follows the member's round trips and the delay of
+    /// its path, so a member that responds late only slows the detection of its own crash.
     fn timeout(&self, params: &Params) -> Duration {
         let min = params.stretch(params.ping_timeout_min);
         let max = params.stretch(params.max_round_trip);
+        if !self.path_delay.is_zero() {
+            return (max + self.path_delay * 3 / 2).max(self.distant_timeout(params));
+        }
         if !self.is_measured() {
             return max;
         }
 
-        let rtt = self.round_trip.expected();
-        let distant = (rtt * 3 / 2).min(params.stretch(params.gossip_time));
-        (rtt * RTT_MULTIPLIER).clamp(min, max).max(distant)
+        let near = self.round_trip.expected() * RTT_MULTIPLIER;
+        near.clamp(min, max).max(self.distant_timeout(params))
+    }
+
+    fn distant_timeout(&self, params: &Params) -> Duration {
+        (self.round_trip.expected() * 3 / 2).min(params.stretch(params.gossip_time))
     }
 
     /// Returns `true` if the current turn is skipped. A slow monitor takes only one turn in 2, 4 or
@@ -367,7 +389,7 @@ impl Target {
     /// packet within the ping's timeout, so only a missing pong shows that loss.
     pub(super) fn check_pong(&mut self, rtt: Duration, params: &Params, now: Mono) {
         let is_timely = self.stage == Stage::Pinged && !self.is_silent();
-        let is_uncounted = (is_timely && params.cpu_slowdown == 1) || self.missed.is_some();
+        let is_uncounted = (is_timely && params.slowdown == 1) || self.missed.is_some();
 
         if let Some(ping) = &mut self.ping
             && ping.pong == Pong::Requested
@@ -407,7 +429,7 @@ impl Target {
 
         let is_timely = self.silence.take().is_none();
         self.await_turn(params, now);
-        if !is_timely || params.cpu_slowdown > 1 || self.is_pong_overdue() {
+        if !is_timely || params.slowdown > 1 || self.is_pong_overdue() {
             return;
         }
 
@@ -441,6 +463,8 @@ impl Target {
     /// this is its response. A shorter round trip belongs to a later packet, so the ping counts as
     /// lost.
     pub(super) fn on_link_round_trip(&mut self, rtt: Duration) {
+        let is_steady = rtt.abs_diff(self.round_trip.last) < rtt / 10;
+        self.steady_samples = if is_steady { self.steady_samples + 1 } else { 1 };
         self.round_trip.add(rtt);
         if let Some(timeout) = self.missed.take() {
             self.record_ping(rtt < timeout);
@@ -488,6 +512,12 @@ impl Target {
     /// Returns `true` if the member has ever responded to a ping.
     pub(super) fn is_measured(&self) -> bool {
         self.round_trip.count > 0
+    }
+
+    /// Returns the latest round trip, if those before it were about as long. A transport may report
+    /// a smoothed estimate, which stays high long after a pause, but falls with every sample.
+    pub(super) fn steady_round_trip(&self) -> Option<Duration> {
+        (self.steady_samples >= DISTANT_SAMPLES).then_some(self.round_trip.last)
     }
 
     /// Returns the time of the last ping.

@@ -41,9 +41,8 @@ impl Fixture {
             self.ms = mono.0 / 1_000_000;
             let now = Now { mono, ..now(self.ms) };
 
-            let params = self.members.params();
-            while let Some(step) = self.monitor.poll(params, now) {
-                let (Step::Ping(member) | Step::Probe(member) | Step::Accuse(member)) = step;
+            while let Some(step) = self.monitor.poll(&self.members, now) {
+                let (Step::Ping(member) | Step::Probe(member, _) | Step::Accuse(member)) = step;
                 let is_ping = step == Step::Ping(member);
                 let token = is_ping.then(|| self.monitor.on_ping(&member, self.can_probe, mono));
 
@@ -52,7 +51,7 @@ impl Fixture {
                     steps.push((self.ms, step));
                 } else {
                     assert!(is_ping, "unexpected {step:?} for a responsive member");
-                    assert!(self.monitor.on_acked(&member, Duration::ZERO, now, params));
+                    assert!(self.monitor.on_acked(&member, Duration::ZERO, now, &self.members));
                 }
             }
         }
@@ -63,9 +62,10 @@ impl Fixture {
     /// and rounds.
     fn accuse(&mut self) -> (Duration, usize, usize) {
         let steps = self.run_until(|_, steps| matches!(steps.last(), Some((_, Step::Accuse(_)))));
-        let count = |kind| steps.iter().filter(|(_, step)| *step == kind).count();
+        let pings = steps.iter().filter(|(_, step)| matches!(step, Step::Ping(_))).count();
+        let rounds = steps.iter().filter(|(_, step)| matches!(step, Step::Probe(..))).count();
         let time = Duration::from_millis(self.ms - steps[0].0);
-        (time, count(Step::Ping(self.suspect)), count(Step::Probe(self.suspect)))
+        (time, pings, rounds)
     }
 }
 
@@ -92,15 +92,19 @@ fn r1_answer_ends_the_train_and_the_next_miss_starts_another() {
 }
 
 #[test]
-fn r1_overload_defers_the_train() {
+fn r1_overload_spreads_the_train_over_the_second_half_of_the_delay() {
     let mut fixture = Fixture::new();
     let params = *fixture.members.params();
     for _ in 0..2 {
         fixture.monitor.on_rebuttal(&params, now(fixture.ms).mono);
     }
 
-    let steps = fixture.run_until(|_, steps| matches!(steps.last(), Some((_, Step::Probe(_)))));
-    assert!(fixture.ms - steps[0].0 > 1_700 && steps.len() < 10, "{steps:?}");
+    let steps = fixture.run_until(|_, steps| matches!(steps.last(), Some((_, Step::Accuse(_)))));
+    let rounds = steps.iter().filter(|(_, step)| matches!(step, Step::Probe(..)));
+    let rounds = Vec::from_iter(rounds.map(|(at, _)| at - steps[0].0));
+
+    assert!(rounds.len() == TRAIN_ROUNDS && steps.len() < TRAIN_ROUNDS + 10, "{steps:?}");
+    assert!(rounds[0] > 1000 && rounds.array_windows().all(|[a, b]| b - a > 50), "{rounds:?}");
 }
 
 #[test]
@@ -121,7 +125,7 @@ fn r1_withheld_pong_does_not_prove_liveness() {
         let sent = fixture.run_until(|_, steps| steps.len() == 2)[0].0;
 
         let Fixture { monitor, members, suspect, token, .. } = &mut fixture;
-        monitor.on_pong(suspect, *token, now(sent + delay), members.params());
+        monitor.on_pong(suspect, *token, now(sent + delay), members);
         assert_eq!(!monitor.is_silent(suspect), is_alive, "after {delay} ms");
     }
 }
@@ -148,9 +152,19 @@ fn r1_longest_timeout_does_not_delay_the_accusation_beyond_its_bound() {
         fixture.can_probe = can_probe;
 
         fixture.run_until(|_, steps| steps.len() == 2);
-        fixture.monitor.on_acked(&fixture.suspect, params.patience, now(fixture.ms), &params);
+        fixture.monitor.on_acked(
+            &fixture.suspect,
+            params.patience,
+            now(fixture.ms),
+            &fixture.members,
+        );
         fixture.run_until(|_, steps| steps.len() == 1);
-        fixture.monitor.on_acked(&fixture.suspect, params.patience, now(fixture.ms), &params);
+        fixture.monitor.on_acked(
+            &fixture.suspect,
+            params.patience,
+            now(fixture.ms),
+            &fixture.members,
+        );
         for _ in 0..rebuttals {
             fixture.monitor.on_rebuttal(&params, now(fixture.ms).mono);
         }
@@ -163,7 +177,7 @@ fn r1_longest_timeout_does_not_delay_the_accusation_beyond_its_bound() {
 #[test]
 fn slow_monitor_counts_the_missed_ping_of_a_crashed_member() {
     let mut fixture = Fixture::new();
-    fixture.members.set_slowdown(2, false);
+    fixture.members.set_slowdown(2);
     fixture.run_until(|_, steps| steps.iter().any(|(_, step)| matches!(step, Step::Accuse(_))));
 
     fixture.monitor.update_targets(&fixture.members, &BTreeMap::new(), now(fixture.ms));
@@ -181,7 +195,7 @@ fn member_that_withholds_its_pongs_gets_no_extra_pings() {
     for _ in 0..40 {
         let now = Now { mono: Mono((fixture.ms + 1) * 1_000_000), ..now(fixture.ms) };
         fixture.monitor.update_target(&suspect, Target::request_pong);
-        fixture.monitor.on_acked(&suspect, Duration::ZERO, now, fixture.members.params());
+        fixture.monitor.on_acked(&suspect, Duration::ZERO, now, &fixture.members);
         fixture.run_until(|_, steps| !steps.is_empty());
     }
 

@@ -13,7 +13,7 @@ impl Protocol {
     /// Warns if `input` shows that the event loop breaks its contract. Call this before the time
     /// advances.
     pub(super) fn report_mistake(&mut self, input: &Input<'_>, now: Now) {
-        let slowdown = self.membership.params().cpu_slowdown;
+        let slowdown = self.membership.params().slowdown;
         let mistake =
             self.host.find_mistake(input, self.timers.deadline(), slowdown, self.now, now);
         if let Some(mistake) = mistake {
@@ -46,17 +46,15 @@ impl Protocol {
             if self.is_monitoring() { self.monitor.next() } else { self.bootstrap.next() };
         let lateness = self.host.lateness(own_timer, self.now, now);
 
-        let congestion = self.monitor.congestion(self.membership.params(), now.mono);
-
         let Self { host, membership, out, .. } = self;
         let has_changed =
-            host.update_slowdown(lateness, run_queue_delay, congestion, membership, out, now.mono);
+            host.update_slowdown(lateness, run_queue_delay, membership, out, now.mono);
         if has_changed {
             // Deadlines depend on the slowdown.
             self.timers.invalidate();
         }
 
-        if self.membership.params().cpu_slowdown == 1 && self.liveness.has_view() {
+        if self.membership.params().slowdown == 1 && self.liveness.has_view() {
             self.liveness.on_full_speed(now.mono);
         }
     }

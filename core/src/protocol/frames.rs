@@ -147,12 +147,17 @@ impl Protocol {
     fn on_pong(&mut self, from: MemberId, pong: &Datagram, now: Now) {
         self.keep_outdated_link(from, pong, now.mono);
 
-        let params = self.membership.params();
-        let (is_response, round_trip) = self.monitor.on_pong(&from, pong.token, now, params);
-        if let Some(round_trip) = round_trip {
-            self.on_round_trip(from, round_trip);
-        }
-        if is_response {
+        let is_measured = self.monitor.is_awaited(&from) || self.membership.paths().was_late(&from);
+        if let Some((round_trip, is_acked)) =
+            self.monitor.on_pong(&from, pong.token, now, &self.membership)
+        {
+            if is_measured {
+                self.measure_response(from, round_trip, now.mono);
+            }
+            if !is_acked {
+                self.on_round_trip(from, round_trip);
+            }
+
             self.liveness.on_reached_directly(from, now.mono);
             self.reconcile().on_pong(from, pong);
             self.on_values_digest(from, pong, now.mono);
@@ -167,7 +172,16 @@ impl Protocol {
     /// Handles a transport-level acknowledgement of the last ping (R1). Returns `true` if it is the
     /// first response to that ping.
     pub(super) fn on_acked(&mut self, from: MemberId, round_trip: Duration, now: Now) -> bool {
-        let is_response = self.monitor.on_acked(&from, round_trip, now, self.membership.params());
+        // An acknowledgement also seems late if it repeats one that was lost, so only a pong or an
+        // answer shows that lateness lasts.
+        let needs_pong =
+            self.membership.paths().was_late(&from) && round_trip > self.membership.gossip_time();
+        let is_measured = self.monitor.is_awaited(&from) && !needs_pong;
+        if is_measured && self.measure_response(from, round_trip, now.mono) {
+            self.timers.invalidate();
+        }
+
+        let is_response = self.monitor.on_acked(&from, round_trip, now, &self.membership);
         if is_response {
             self.probes.direct().cancel(&from);
             self.liveness.on_reached_directly(from, now.mono);

@@ -69,7 +69,7 @@ impl Protocol {
 
     /// Sends the pings that are due, and closes the links whose keep-alive has failed.
     pub(super) fn poll_keep_alives(&mut self, now: Mono) {
-        let due = self.probes.keep_alives().poll(self.membership.params(), now);
+        let due = self.probes.keep_alives().poll(&self.membership, now);
         for peer in due.to_ping {
             if self.links.is_outdated(&peer) {
                 self.disconnect(peer, DisconnectReason::Outdated);

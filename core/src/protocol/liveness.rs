@@ -46,6 +46,7 @@ impl Protocol {
             has_packets: self.has_packets,
             is_auditing: self.is_auditing(),
             dialer: &mut self.dialer,
+            unanswered: &mut self.unanswered,
             out: &mut self.out,
             rng: &mut self.rng,
             now: self.now,
@@ -79,7 +80,10 @@ impl Protocol {
                     observer.send(bytes.to_vec(), &mut self.out);
                     false
                 }
-                None => self.on_answer(answer, now),
+                None => {
+                    let is_genuine = self.on_answer(answer, now);
+                    self.measure_answer(answer, is_genuine, now.mono) || is_genuine
+                }
             },
         }
     }
@@ -108,9 +112,9 @@ impl Protocol {
             self.with_probes(|probes, trust, ctx| probes.direct().on_answer(answer, trust, ctx));
         let params = self.membership.params();
         if let Some((member, _, round_trip)) = direct
-            && round_trip > params.answer_age_max()
+            && round_trip > params.answer_age_max() + self.membership.path_delay(&member, now.mono)
         {
-            self.monitor.on_old_answer(&member, round_trip, params, now.mono);
+            self.monitor.on_old_answer(&member, round_trip);
             return true;
         }
 

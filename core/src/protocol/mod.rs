@@ -17,6 +17,7 @@ mod keep_alives;
 mod liveness;
 mod load;
 mod messages;
+mod paths;
 mod pings;
 mod readiness;
 mod records;
@@ -46,7 +47,7 @@ use crate::{
     },
     limits::VERIFY_WORK,
     links::{Dialer, Links, Outbox, Tally},
-    liveness::{Liveness, Path, Probes, packet::Packet},
+    liveness::{Liveness, Path, Probes, Unanswered, packet::Packet},
     local::LocalMember,
     membership::{
         Membership,
@@ -97,6 +98,7 @@ pub struct Protocol {
     monitor: Monitor,
     liveness: Liveness,
     probes: Probes,
+    unanswered: Unanswered,
     links: Links,
     dialer: Dialer,
     intake: Intake,
@@ -224,8 +226,9 @@ impl Protocol {
             monitor: Monitor::new(id, is_reachable, mono),
             liveness: Liveness::new(audit_period, has_view, &mut seed.child("audit").rng(), now),
             probes: Probes::default(),
+            unanswered: Unanswered::default(),
             links: Links::default(),
-            dialer: Dialer::new(has_packets),
+            dialer: Dialer::new(id, has_packets),
             intake: Intake::default(),
             dissemination: Dissemination::new(id),
             bootstrap: Bootstrap::new(id, seeds, &membership, mono),
@@ -605,6 +608,7 @@ impl Protocol {
         }
 
         self.membership.settle_timing(now.mono);
+        self.sweep_paths(now.mono);
         self.dialer.sweep(&self.membership, now.mono);
         self.probes.sweep(&self.membership, now.mono);
         self.out.sweep(now.mono);

@@ -22,10 +22,14 @@ impl Protocol {
             return;
         }
 
-        while let Some(step) = self.monitor.poll(self.membership.params(), now) {
+        while let Some(step) = self.monitor.poll(&self.membership, now) {
             match step {
                 Step::Ping(member) => self.ping(member, now.mono),
-                Step::Probe(member) => self.probe_directly(member),
+                Step::Probe(member, round) => {
+                    self.with_probes(|probes, _, ctx| {
+                        probes.direct().send_round(member, round, ctx)
+                    });
+                }
                 Step::Accuse(member) => self.on_unresponsive(member, now),
             }
         }

@@ -328,7 +328,7 @@ impl View<'_> {
         (!draining.needs_note()).then_some(known_at)
     }
 
-    /// Returns `true` while this member slows down because the network is
+    /// Returns `true` while the network is
     /// [congested](crate::Notification::Congested) (R25).
     pub fn is_congested(&self) -> bool {
         self.0.host.is_congested()

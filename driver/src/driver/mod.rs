@@ -450,7 +450,7 @@ impl<R: Runtime> Driver<R> {
     fn receive(&mut self, mut now: Now) -> Now {
         // The budget grows with the slowdown. A slow member would otherwise spend its turns on
         // retransmissions whose acknowledgements are waiting in its socket (R25).
-        let budget = PACKETS_PER_TURN * self.node.view().params().cpu_slowdown as usize;
+        let budget = PACKETS_PER_TURN * self.node.view().params().slowdown as usize;
 
         for count in 1..=budget {
             let Some((from, local, bytes)) = self.udp.receive() else { break };

@@ -225,9 +225,7 @@ fn probe_flood_does_not_starve_the_node_of_a_slow_member() {
     driver.udp.socket.probe = probe;
 
     // A slow member reads more packets in a turn than it handles outputs.
-    while driver.node.view().params().cpu_slowdown as usize * PACKETS_PER_TURN
-        <= 2 * OUTPUTS_PER_TURN
-    {
+    while driver.node.view().params().slowdown as usize * PACKETS_PER_TURN <= 2 * OUTPUTS_PER_TURN {
         driver.feed(driver.now(), NodeInput::RunQueueDelay(Duration::from_secs(1)));
     }
     for _ in 0..10 {

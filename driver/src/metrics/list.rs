@@ -329,7 +329,7 @@ pub const METRICS: &[Metric] = &[
     gauge(
         "slowdown",
         "",
-        "Factor by which this member stretches its timers because it is short of CPU time or the network is congested, from 1 (normal) to 32",
+        "Factor by which this member stretches its timers because it is short of CPU time, from 1 (normal) to 32",
         |sample| count(sample.slowdown.into()),
     ),
     counter("sent", "purpose", "Bytes sent to members, by purpose", |sample| {

@@ -67,13 +67,13 @@ pub enum Problem {
         /// longer for its peers, and so detects crashes later.
         slowdown: u32,
     },
-    /// The responses of at least two peers keep taking much longer than they used to, as they do
-    /// behind a full link with a deep queue. The member sends less meanwhile, and takes four times
-    /// as long to detect a crash.
+    /// The responses of at least two peers keep taking longer than the gossip time, as they do
+    /// behind a full link with a deep queue. The member probes those peers more slowly, and so
+    /// detects their crashes later.
     ///
-    /// Ends once no responses have been late for a while, which is 10 s by default.
+    /// Ends when they respond sooner again, or within about a minute of their last response.
     Congested {
-        /// The additional delay in milliseconds, when the problem began.
+        /// The milliseconds by which one of them was late, when the problem began.
         delay_ms: u64,
     },
     /// The member's state cannot be saved. It keeps running and retrying.
@@ -126,7 +126,7 @@ pub enum Problem {
         /// The member.
         member: Member,
     },
-    /// A live member's latest values have not arrived within the detection bound (23.2 s by
+    /// A live member's latest values have not arrived within the detection bound (25.6 s by
     /// default). Its service instances count as `unknown` until the values arrive.
     ///
     /// Ends when the values arrive.
@@ -354,9 +354,8 @@ impl fmt::Display for Problem {
             ),
             Self::Congested { delay_ms } => write!(
                 f,
-                "responses from several peers take {delay_ms} ms longer than before, so this member sends less and \
-                 detects crashes later: a link is full, or a route has become longer; if this lasts or recurs, \
-                 widen that link, shorten its queue, or use the preset `wan`"
+                "responses from several peers are about {delay_ms} ms late, so this member probes them more slowly: \
+                 a link is full, or those peers are far away; if this lasts or recurs, widen that link or use the preset `wan`"
             ),
             Self::SeedsUnreachable { seeds } => {
                 f.write_str("cannot connect to any seed that offers a view of the cluster")?;
@@ -449,7 +448,7 @@ impl ProblemKind {
             Self::CaClockWrong => "the CA's clock is no longer suspected",
             Self::SendFailed => "packets no longer fail to be sent",
             Self::Overloaded => "this member is no longer short of CPU time",
-            Self::Congested => "this member no longer slows down for congestion",
+            Self::Congested => "responses from several peers are no longer late",
             Self::SaveFailed => "state saved after earlier failures",
             Self::RuntimeBlocked => "the application's runtime starts handlers again",
             Self::SelfDrained => "this member no longer drains itself for packet loss",

@@ -229,7 +229,7 @@ fn has_ended(open: &OpenProblem, member: MemberId, view: &View<'_>, is_duplicate
     let reachability = view.reachability(&member);
     match open.problem.kind() {
         ProblemKind::ClockWrong => !view.is_clock_wrong(),
-        ProblemKind::Overloaded => view.params().cpu_slowdown == 1,
+        ProblemKind::Overloaded => view.params().slowdown == 1,
         ProblemKind::Congested => !view.is_congested(),
         // A member without peers sends no pings that could show the end of the loss.
         ProblemKind::Lossy if view.live() <= 1 => true,

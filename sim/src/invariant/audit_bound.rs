@@ -8,7 +8,10 @@
 //! bound.
 
 use super::{Findings, Invariant, overdue::Overdue};
-use crate::world::{Observation, snapshot::WorldSnapshot};
+use crate::world::{
+    Observation,
+    snapshot::{MemberFacts, WorldSnapshot},
+};
 use core::time::Duration;
 use ifrit_core::{Notification, Wall, internals::JUST_STARTED};
 
@@ -19,8 +22,11 @@ pub(super) struct AuditBound {
 
 impl Invariant for AuditBound {
     fn was_exercised(&self, snapshot: &WorldSnapshot<'_>) -> bool {
-        let mut crashes = snapshot.truth.facts.iter().filter_map(|fact| fact.crashed);
-        snapshot.world.has_audits() && crashes.any(|at| snapshot.now().since(at) > bound(snapshot))
+        let is_due = |(member, fact): (usize, &MemberFacts)| {
+            fact.crashed
+                .is_some_and(|at| snapshot.now().since(at) > bound(snapshot, member, member))
+        };
+        snapshot.world.has_audits() && snapshot.truth.facts.iter().enumerate().any(is_due)
     }
 
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
@@ -28,10 +34,10 @@ impl Invariant for AuditBound {
             return;
         }
 
-        let bound = bound(snapshot);
         let crashed = snapshot.bits(|fact| fact.crashed.is_some());
         let still_live = |word: usize, row: u64| crashed[word] & row;
-        let is_overdue = |observer: usize, _, live_for| {
+        let is_overdue = |observer: usize, subject, live_for| {
+            let bound = bound(snapshot, observer, subject);
             live_for > bound
                 && snapshot.truth.facts[observer].paused_until + bound <= snapshot.now()
         };
@@ -39,6 +45,7 @@ impl Invariant for AuditBound {
         for (observer, subject) in
             self.overdue.update(snapshot, still_live, |_, _| true, is_overdue)
         {
+            let bound = bound(snapshot, observer, subject);
             let detail = format!(
                 "member {observer} still sees member {subject} as live more than {bound:?} after it crashed"
             );
@@ -79,11 +86,11 @@ impl Invariant for AuditBound {
     }
 }
 
-fn bound(snapshot: &WorldSnapshot<'_>) -> Duration {
+fn bound(snapshot: &WorldSnapshot<'_>, observer: usize, subject: usize) -> Duration {
     let WorldSnapshot { world, truth, params, .. } = *snapshot;
+    let crashed = truth.facts[subject].crashed.unwrap_or_else(|| snapshot.now());
+    let allowance = |member| truth.late_allowance(member, params, crashed);
 
-    // The greater of the two slowdowns applies, not their product.
-    let congestion = truth.congestion_slowdown(snapshot.now()).div_ceil(truth.cpu_slowdown);
-    params.audit_bound_with(congestion, world.len() as u32, world.has_packets())
-        * truth.cpu_slowdown
+    let prompt = params.prompt_audit_bound(world.len() as u32, world.has_packets());
+    prompt * truth.cpu_slowdown + allowance(observer).max(allowance(subject))
 }

@@ -9,7 +9,8 @@
 //! A member that left or was revoked needs no monitor. During a partition, a revocation only
 //! applies on the sides that have the revocation list (R18).
 //!
-//! If the scenario limits CPU time or causes congestion, the bound grows with the slowdown (R25).
+//! If the scenario limits CPU time, the bound grows with the slowdown. It also grows if the scenario
+//! has delayed the packets of the crashed member or the observer, but not for any other delay (R25).
 
 use super::{Findings, Invariant, overdue::Overdue, ring_order::RingOrder};
 use crate::world::snapshot::{MemberFacts, WorldSnapshot};
@@ -27,18 +28,19 @@ impl Invariant for CrashDetected {
         let has_crashed = |subject: usize| truth.facts[subject].crashed.is_some();
         // A member whose departure nobody hears of is detected like a crash, once its process has
         // exited.
-        let bound = |subject| {
-            if has_crashed(subject) {
-                snapshot.params.detection * truth.slowdown(snapshot.now())
-            } else {
-                snapshot.bound()
+        let bound = |observer: usize, subject: usize| match truth.facts[subject].crashed {
+            Some(at) => {
+                let allowance = |member| truth.late_allowance(member, snapshot.params, at);
+                snapshot.params.detection * truth.cpu_slowdown
+                    + allowance(subject).max(allowance(observer))
             }
+            None => snapshot.bound(),
         };
         let is_overdue = |observer, subject: usize, live_for| {
-            let since = snapshot.now() - bound(subject);
+            let since = snapshot.now() - bound(observer, subject);
             // A generation that begins and ends between two checks is not seen, but its crash
             // starts the bound again.
-            live_for > bound(subject)
+            live_for > bound(observer, subject)
                 && truth.facts[subject].crashed.is_none_or(|crashed| crashed < since)
                 && truth.is_awake(observer, since)
                 && (!has_crashed(subject)
@@ -59,7 +61,7 @@ impl Invariant for CrashDetected {
         {
             let detail = format!(
                 "member {observer} still sees member {subject} as live more than {:?} after it departed",
-                bound(subject)
+                bound(observer, subject)
             );
             findings.pair(observer, subject, detail);
         }

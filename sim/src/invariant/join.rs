@@ -10,7 +10,7 @@
 //! return (R14) is not part of the join, and may wait up to 5 s for a reprobe. `stays-listed`
 //! bounds it instead, and so does `recovery` where it applies.
 //!
-//! If the scenario limits CPU time or causes congestion, both bounds grow with the slowdown (R25).
+//! If the scenario limits CPU time, both bounds grow with the slowdown (R25).
 //! Without packets, a liveness check needs a dial, which may have to wait a second after a dial to
 //! an old address (R24).
 //!
@@ -95,7 +95,7 @@ impl Invariant for Join {
         let truth = snapshot.truth;
         let backoff =
             if snapshot.world.has_packets() { Duration::ZERO } else { DEMAND_DIAL_INTERVAL };
-        let bound = (BOUND.max(snapshot.params.patience * 5 / 2) + backoff) * truth.slowdown(now);
+        let bound = (BOUND.max(snapshot.params.patience * 5 / 2) + backoff) * truth.cpu_slowdown;
 
         self.newcomers.retain(|newcomer, Newcomer { synced, removed }| {
             // A sync needs links that deliver. `recovery` bounds the time to replace them.
@@ -111,7 +111,7 @@ impl Invariant for Join {
                 Some(synced) => synced.fault(snapshot, *newcomer, removed),
                 None => {
                     *synced = Synced::find(snapshot, *newcomer);
-                    let since = now - snapshot.params.detection * truth.slowdown(now);
+                    let since = now - snapshot.params.detection * truth.cpu_slowdown;
                     let is_late = synced.is_none() && start < since;
                     if !is_late {
                         return true;

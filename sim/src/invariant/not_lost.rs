@@ -54,7 +54,7 @@ fn check(
     findings: &mut Findings,
 ) {
     let truth = snapshot.truth;
-    let since = snapshot.now() - snapshot.bound() * truth.slowdown(snapshot.now());
+    let since = snapshot.now() - snapshot.bound() * truth.cpu_slowdown;
     let has_run = |member: usize| {
         let fact = &truth.facts[member];
         let has_restarted = fact.last_epoch > 0 && fact.started >= Some(since);

@@ -2,7 +2,7 @@
 //! report, there would be no indication of why members go down.
 //!
 //! A member reports congestion only if the scenario has delayed the responses of several members
-//! (R25). Crashes, separate pauses, loss and a single attacker must not slow it down.
+//! (R25). Crashes, separate pauses, loss and a single attacker must not cause that report.
 
 use super::{Findings, Invariant};
 use crate::world::{Observation, snapshot::WorldSnapshot};
@@ -31,7 +31,7 @@ impl Invariant for Slow {
 
         if let Notification::Congested { .. } = notice
             && snapshot.truth.facts[observer].correct
-            && snapshot.truth.congestion_slowdown(at) == 1
+            && !snapshot.truth.explains_congestion(at)
         {
             let detail = format!("member {observer} reports congestion, which no fault explains");
             findings.violation(Some(observer), detail);

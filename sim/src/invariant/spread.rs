@@ -6,7 +6,6 @@
 //! - A valid accusation against a crashed member takes at most one gossip time longer.
 //!
 //! A pause raises a member's slowdown for a few seconds, and both deadlines grow with it (R25).
-//! They also grow while the scenario causes congestion.
 //!
 //! Every second, the check samples one member's records about [`SAMPLE`] other members and up to as
 //! many Byzantine members. Once the deadline has passed, it looks for these records in [`SAMPLE`]
@@ -45,7 +44,7 @@ pub(super) struct Spread {
 struct Sample {
     source: usize,
     taken: Mono,
-    /// The highest slowdown that pauses or congestion explain at time `taken`.
+    /// The highest slowdown that pauses explain at time `taken`.
     slowdown: u32,
     /// Whether the notes are of crashed members, and had a valid accusation against them.
     are_accused: bool,
@@ -104,7 +103,7 @@ impl Spread {
         };
         let accused = notes.iter().filter(is_evidence).cloned().collect();
 
-        let slowdown = slowdown_after_pauses(snapshot).max(snapshot.truth.congestion_slowdown(now));
+        let slowdown = slowdown_after_pauses(snapshot);
         for (are_accused, notes) in [(true, accused), (false, notes)] {
             self.pending.push(Sample { source, taken: now, slowdown, are_accused, notes });
         }
@@ -165,7 +164,7 @@ fn slowdown_after_pauses(snapshot: &WorldSnapshot<'_>) -> u32 {
 
     (0..snapshot.world.len())
         .filter(has_just_resumed)
-        .filter_map(|member| Some(snapshot.correct_view(member)?.params().cpu_slowdown))
+        .filter_map(|member| Some(snapshot.correct_view(member)?.params().slowdown))
         .fold(1, u32::max)
 }
 

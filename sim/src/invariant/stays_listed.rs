@@ -6,7 +6,7 @@
 //! - the member's certificate is valid on the observer's clock (R18);
 //! - a chain of correct contacts connects them (R9).
 //!
-//! If the scenario limits CPU time or causes congestion, the bound grows with the slowdown (R25).
+//! If the scenario limits CPU time, the bound grows with the slowdown (R25).
 
 use super::{
     Findings, Invariant,
@@ -23,7 +23,7 @@ pub(super) struct StaysListed {
 impl Invariant for StaysListed {
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         let WorldSnapshot { world, truth, .. } = *snapshot;
-        let bound = snapshot.bound() * truth.slowdown(snapshot.now());
+        let bound = snapshot.bound() * truth.cpu_slowdown;
 
         let present = snapshot.bits(MemberFacts::is_present);
         let missing = |word: usize, row: u64| present[word] & !row;

@@ -6,7 +6,7 @@ use crate::world::{
     snapshot::{Excuse, GroundTruth, RemovalKind, Views},
 };
 use core::time::Duration;
-use ifrit_core::Mono;
+use ifrit_core::{Mono, params::Params};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug)]
@@ -250,14 +250,16 @@ impl Stats {
     }
 
     /// Finishes the run and returns the crashes that were not detected in time.
-    pub(super) fn end(&mut self, truth: &GroundTruth, now: Mono) -> &[Undetected] {
-        let bound = truth.grace * truth.congestion_slowdown(now);
+    pub(super) fn end(&mut self, truth: &GroundTruth, params: &Params, now: Mono) -> &[Undetected] {
         for (member, crash) in &self.crashes {
             let waiting = Vec::from_iter(self.waiting(*member, truth, now));
             self.history[crash.index].missed_by = waiting.len() as u64;
 
             // Members cannot be expected to have detected a very recent crash.
-            let late = waiting.iter().filter(|delay| delay.waited >= bound);
+            let late = waiting.iter().filter(|delay| {
+                let allowance = |member| truth.late_allowance(member, params, now - delay.waited);
+                delay.waited >= truth.grace + allowance(*member).max(allowance(delay.observer))
+            });
             let observers: Vec<_> = late.map(|delay| delay.observer).collect();
             if !observers.is_empty() {
                 self.undetected.push(Undetected { member: *member, at: crash.at, observers });

@@ -22,7 +22,7 @@ fn shipped(members: usize, seed: u64) -> Setup {
 
 /// Returns the time in which every member has audited every other.
 fn lap(world: &World) -> Duration {
-    world.params().audit_bound_with(1, world.len() as u32, world.has_packets())
+    world.params().prompt_audit_bound(world.len() as u32, world.has_packets())
 }
 
 /// Drops all packets between the two groups, in both directions.

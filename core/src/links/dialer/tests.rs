@@ -28,7 +28,7 @@ struct Harness {
 impl Harness {
     fn new(hosts: &[u8]) -> Self {
         let mut harness = Self {
-            dialer: Dialer::new(true),
+            dialer: Dialer::new(id(0), true),
             members: world(&cluster(RINGS)),
             ms: 0,
             failure: None,

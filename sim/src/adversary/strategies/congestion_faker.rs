@@ -1,8 +1,7 @@
-//! Responds promptly until its monitors have measured their round trips, and then delays all of its
-//! packets.
+//! Responds promptly at first, and then delays all of its packets.
 //!
-//! *Goal*: make its monitors slow down, so that they detect crashes later. *Defence*: a monitor
-//! needs late responses from two members, and slows down by a fixed factor (R25).
+//! *Goal*: make its peers slow down, so that they detect crashes later. *Defence*: a delay belongs to
+//! one path, so it slows down only the detection of the attacker's own crash (R25).
 
 use crate::{
     adversary::{Param, Strategy, StrategyInput},

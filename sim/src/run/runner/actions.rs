@@ -149,7 +149,7 @@ impl Runner<'_> {
             ScenarioAction::Tamper(selector) => {
                 self.each(selector, occurrence, |runner, member, _| {
                     runner.state.world.tamper_with(member);
-                    runner.is_tampered = true;
+                    runner.state.truth.tampered.insert(member);
                     runner.chooser.release(member);
                     true
                 })?

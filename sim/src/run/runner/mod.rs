@@ -129,8 +129,6 @@ pub(crate) struct Runner<'a> {
     lists: u64,
     /// Whether the CA has rotated its root.
     is_rotated: bool,
-    /// Whether an attacker tampers with packets.
-    is_tampered: bool,
     /// Each running member's latest pause that could delay a response.
     stalls: BTreeMap<usize, stress::Stall>,
     /// Number of values published so far, which makes each a new one.
@@ -200,7 +198,6 @@ impl<'a> Runner<'a> {
             certificates: vec![0; members],
             lists: 0,
             is_rotated: false,
-            is_tampered: false,
             stalls: BTreeMap::new(),
             publications: 0,
             events_before: world.journal().events_handled(),
@@ -541,7 +538,7 @@ impl<'a> Runner<'a> {
         self.disturbances.record_starvation(world, truth);
         truth.cpu_slowdown = (0..world.len())
             .filter(|member| !world.cpu_time(*member).is_zero())
-            .filter_map(|member| Some(world.running_member(member)?.view().params().cpu_slowdown))
+            .filter_map(|member| Some(world.running_member(member)?.view().params().slowdown))
             .fold(truth.cpu_slowdown, u32::max);
 
         self.check_invariants(|invariant, snapshot, findings| {
@@ -639,7 +636,7 @@ impl<'a> Runner<'a> {
     fn check_detection(&mut self) {
         let now = self.state.world.now();
         let changes_identities = self.scenario.changes_identities();
-        for crash in self.stats.end(&self.state.truth, now) {
+        for crash in self.stats.end(&self.state.truth, &self.state.params, now) {
             // Like most invariants of the protocol, this assumes valid certificates and a fixed
             // root.
             if changes_identities {

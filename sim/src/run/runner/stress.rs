@@ -44,6 +44,10 @@ impl Runner<'_> {
         {
             self.state.truth.record_fault(now);
         }
+        // A narrow link excuses what a fault excuses, although the cluster must settle behind it.
+        if self.disturbances.has_narrow_site {
+            self.state.truth.faulty_until = self.state.truth.faulty_until.max(Some(now));
+        }
         if self.delays_responses() {
             self.state.truth.delayed_at = Some(now);
         }
@@ -52,7 +56,7 @@ impl Runner<'_> {
     /// Returns `true` if CPU time is limited throughout the run, or an attacker tampers with
     /// packets.
     pub(super) fn has_lasting_fault(&self) -> bool {
-        self.scenario.cpu.is_some() || self.is_tampered
+        self.scenario.cpu.is_some() || !self.state.truth.tampered.is_empty()
     }
 
     /// Returns `true` if injected latency or reordering, two attackers or stalled members, tampering
@@ -72,7 +76,7 @@ impl Runner<'_> {
         let reordering = world.net.conditions.reordering_delay_max() * 2;
         self.disturbances.delay_variation() + reordering > params.slow_rtt()
             || (0..world.len()).filter(is_delaying).count() >= 2
-            || self.is_tampered
+            || !self.state.truth.tampered.is_empty()
             || (0..world.len()).any(is_overloaded)
     }
 
@@ -91,9 +95,9 @@ impl Runner<'_> {
             matches!(excuse, Some(Excuse::Cut | Excuse::Loss | Excuse::Bursts))
         };
         let has_faulty_path = world.running().into_iter().any(drops_packets);
-        let interval = if has_faulty_path { params.congestion_memory() } else { params.slow_rtt() };
+        let interval = if has_faulty_path { truth.delay_memory } else { params.slow_rtt() };
 
-        let is_repeated = span <= params.congestion_memory()
+        let is_repeated = span <= truth.delay_memory
             && self.stalls.get(&member).is_some_and(|previous| now < previous.until + interval);
         self.stalls.insert(member, Stall { until: now + span, is_repeated });
     }
@@ -175,7 +179,7 @@ impl Runner<'_> {
             if truth.is_recovering(at) {
                 truth.history.record_saturation(member, at);
             }
-            if truth.is_settling(at) {
+            if truth.is_settling(at) || truth.is_recovering(at) {
                 latest = latest.max(Some(at));
             }
         }

@@ -77,7 +77,7 @@ impl Playout<'_> {
             let is_monitored = monitors.any(|monitor| hops.contains_key(&monitor));
 
             let audit =
-                world.has_audits().then(|| params.audit_bound_with(1, self.ids.len() as u32, true));
+                world.has_audits().then(|| params.prompt_audit_bound(self.ids.len() as u32, true));
             let bound = if is_monitored { detection } else { audit? };
             return Some((HarmKind::HiddenCrash, calm, bound));
         }

@@ -215,6 +215,30 @@ impl ConditionHistory {
         self.since(since).filter_map(excuse).min().or(cut).or(bandwidth)
     }
 
+    /// Returns `true` if the packets of `member` have been delayed or often lost since `since`. A cut
+    /// does not count, because it lets no response through.
+    pub(crate) fn was_late(&self, member: usize, since: Mono) -> bool {
+        let is_late = |period: &Period| {
+            let excuse = period.excuse(member, member, self.round_trip_max);
+            excuse.is_some_and(|excuse| excuse != Excuse::Cut)
+        };
+        self.saturated_at[member].max(self.starved_at[member]) >= Some(since)
+            || self.since(since).any(is_late)
+    }
+
+    /// Returns the most that faults have added to the latency of `member` since `since`.
+    pub(crate) fn longest_delay(&self, member: usize, since: Mono) -> Duration {
+        let delay = |period: &Period| {
+            let faults = period.path_faults.iter().filter(|fault| fault.paths.concerns(member));
+            let on_paths = faults.map(|fault| match fault.effect {
+                PathEffect::Steady(impairment) => impairment.delay,
+                PathEffect::Cut | PathEffect::Bursts { .. } => Duration::ZERO,
+            });
+            period.network.delay + period.members[member].packets.delay + on_paths.sum::<Duration>()
+        };
+        self.since(since).map(delay).max().unwrap_or_default()
+    }
+
     /// Returns `true` if `a` and `b` could exchange probes and records at all times since `since`.
     ///
     /// No [`Excuse`] may apply to them, and neither may have had a long pause or been starved of

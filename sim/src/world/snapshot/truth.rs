@@ -5,10 +5,10 @@ use super::{ConditionHistory, Excuse, ledger::Ledger, settling};
 use core::time::Duration;
 use ifrit_core::{
     Mono, Wall,
-    internals::{CONGESTION_SLOWDOWN, VALUES_BURST, VALUES_CHANGE},
+    internals::{PATH_DELAY_MAX, VALUES_BURST, VALUES_CHANGE},
     params::Params,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The ground truth about one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -187,7 +187,10 @@ pub struct GroundTruth {
     /// Last time at which the scenario has delayed the responses of several members enough to look
     /// like congestion.
     pub delayed_at: Option<Mono>,
-    congestion_memory: Duration,
+    /// Time for which a member can remember a late response (R25).
+    pub(crate) delay_memory: Duration,
+    /// The members whose packets an attacker on the path may withhold.
+    pub(crate) tampered: BTreeSet<usize>,
     /// Whether members may forget each other, because the scenario lets leases or certificates end.
     pub may_forget: bool,
     /// The commands that the real CA has acknowledged, which must take effect.
@@ -234,7 +237,7 @@ impl GroundTruth {
         Self {
             facts,
             grace: params.detection,
-            check_window: params.check_duration() + params.train_duration(),
+            check_window: params.crowded_check_duration() + params.train_duration(),
             history: ConditionHistory::new(members, params.max_round_trip),
             last_disturbance,
             last_fault: now,
@@ -248,7 +251,8 @@ impl GroundTruth {
             slow_until: Mono::ORIGIN,
             cpu_slowdown: 1,
             delayed_at: None,
-            congestion_memory: params.congestion_memory(),
+            delay_memory: params.late_allowance(PATH_DELAY_MAX) + params.ping_interval(),
+            tampered: BTreeSet::new(),
             may_forget: true,
             ledger: Ledger::default(),
         }
@@ -275,17 +279,28 @@ impl GroundTruth {
         self.stressed_until.is_some_and(|until| at < until + self.settling_time)
     }
 
-    /// Returns the slowdown that the scenario may have caused through congestion (R25), or 1. It
-    /// applies until the members have forgotten the congestion, and for one more detection bound.
-    pub fn congestion_slowdown(&self, now: Mono) -> u32 {
-        let is_recent = |at: Mono| now < at + self.congestion_memory + self.grace;
-        if self.delayed_at.is_some_and(is_recent) { CONGESTION_SLOWDOWN } else { 1 }
+    /// Returns `true` if the scenario explains a report of congestion at `now` (R25).
+    pub fn explains_congestion(&self, now: Mono) -> bool {
+        self.delayed_at.is_some_and(|at| now < at + self.delay_memory)
     }
 
-    /// Returns the factor by which bounds grow, because the scenario limits CPU time or causes
-    /// congestion.
-    pub fn slowdown(&self, now: Mono) -> u32 {
-        self.cpu_slowdown.max(self.congestion_slowdown(now))
+    /// Returns the time by which `member` and its peers may wait longer for each other, because the
+    /// scenario has made its responses late shortly before `at` (R25). It is zero for every other
+    /// member.
+    pub fn late_allowance(&self, member: usize, params: &Params, at: Mono) -> Duration {
+        let fact = &self.facts[member];
+        let since = at - params.late_allowance(PATH_DELAY_MAX);
+
+        if !fact.correct || self.tampered.contains(&member) || self.history.was_late(member, since)
+        {
+            params.late_allowance(PATH_DELAY_MAX)
+        } else if at < fact.paused_until + params.late_allowance(params.patience)
+            && fact.paused_until != Mono::ORIGIN
+        {
+            params.late_allowance(params.patience)
+        } else {
+            Duration::ZERO
+        }
     }
 
     /// Returns `true` if `member` is disturbed, or was disturbed less than the detection bound ago.
