@@ -39,7 +39,7 @@ fn one_bad_link_removes_nobody() {
 #[test]
 fn partition_has_the_same_results_as_its_cuts() {
     let sides = "[{ ids = [0, 1, 2] }, { ids = [3, 4, 5] }]";
-    for span in ["", ", for = '5s'", ", for = '25s'"] {
+    for span in ["", ", for = '8s'", ", for = '25s'"] {
         let partition = with_action(&format!("partition = {{ groups = {sides}{span} }}"));
         let cut = with_action(&format!("cut = {{ between = {sides}{span} }}"));
 

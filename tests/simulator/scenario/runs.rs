@@ -318,7 +318,8 @@ fn scenario_plays_on_clients() {
         ("10s", "restart = { ids = [1, 2] }"),
         ("12s", "join = { count = 1 }"),
     ];
-    let expect = "removals = 0\ndetected_by_all = \"5s\"\nmessages_delivered = 300\nview_min = 1.0";
+    // The paused member is accused too, so the checks are crowded.
+    let expect = "removals = 0\ndetected_by_all = \"6s\"\nmessages_delivered = 300\nview_min = 1.0";
     let mut scenario = timeline(&steps, "25s", expect);
     scenario.stack = ifrit_sim::world::Stack::Client;
 
