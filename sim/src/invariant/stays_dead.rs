@@ -3,6 +3,7 @@
 
 use super::{Findings, Invariant};
 use crate::world::{Observation, snapshot::WorldSnapshot};
+use core::time::Duration;
 use ifrit_core::{Mono, Notification, view::State};
 use std::collections::BTreeMap;
 
@@ -49,7 +50,9 @@ impl Invariant for StaysDead {
             };
 
             // The member may have been down before its crash, and its answers may be in flight.
-            if snapshot.now() < crashed + snapshot.world.net.longest_transit(subject) {
+            let injected =
+                snapshot.truth.history.longest_delay(subject, crashed - Duration::from_secs(1));
+            if snapshot.now() < crashed + snapshot.world.net.longest_transit(subject) + injected {
                 continue;
             }
 
