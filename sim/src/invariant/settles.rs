@@ -8,8 +8,8 @@
 //!   first stress has closed. Timeouts may be reported for as long as the scenario overloads their
 //!   topic, and delayed values for as long as it exceeds their budget.
 //!
-//! This applies to up to 100 members. A link that is not [wide
-//! enough](crate::world::snapshot::settling::LinkRule) is a lasting stress.
+//! This applies to up to 100 members. A link that is narrower than
+//! [the rule](crate::world::snapshot::settling::LinkRule::narrow) is a lasting stress.
 
 use super::{
     Findings, Invariant, isolation::may_wait_in_vain, lost::is_connected, recovery::MEMBERS_MAX,

@@ -76,8 +76,10 @@ pub(super) struct Disturbances {
     max_clock_skew: u64,
     link_rule: Option<LinkRule>,
     params: Params,
-    /// Whether some site has a link that is too narrow for the cluster to settle.
-    has_narrow_site: bool,
+    /// Whether some site has a link that is too narrow for accuracy.
+    pub(super) has_narrow_site: bool,
+    /// Time within which the cluster must settle behind its sites' links, if it must.
+    pub(super) settling_time: Option<Duration>,
     active: BTreeMap<u64, Disturbance>,
     /// Number of disturbances begun so far, which is also the id of the latest.
     begun: u64,
@@ -127,8 +129,14 @@ struct Ended {
 impl Disturbances {
     pub(super) fn new(scenario: &Scenario, members: usize, params: &Params) -> Self {
         let cpu_share = if let Some(Cpu::Share(share)) = scenario.cpu { Some(share) } else { None };
-        let link_rule = LinkRule::of(scenario.preset, params);
-        let are_sites_wide = link_rule.is_some_and(|rule| are_wide(&scenario.site, members, rule));
+        let link_rule = LinkRule::wide(scenario.preset, params);
+        let is_met = |rule: &LinkRule| sites_meet(&scenario.site, members, rule);
+        let has_narrow_site = !scenario.site.is_empty() && !link_rule.as_ref().is_some_and(is_met);
+        let settling_time = if has_narrow_site {
+            LinkRule::narrow(scenario.preset, params).filter(is_met).map(|rule| rule.settling_time)
+        } else {
+            Some(settling::bound(params))
+        };
 
         Self {
             latency: scenario.links.latency,
@@ -137,7 +145,8 @@ impl Disturbances {
             max_clock_skew: params.max_clock_skew.as_millis() as u64,
             link_rule,
             params: *params,
-            has_narrow_site: !scenario.site.is_empty() && !are_sites_wide,
+            has_narrow_site,
+            settling_time,
             active: BTreeMap::new(),
             begun: 0,
             ended: vec![Ended { disturbance: Mono::ORIGIN, partition: Mono::ORIGIN }; members],
@@ -236,6 +245,7 @@ impl Disturbances {
         period.network.delay = latency.mean();
         self.mark_impaired(&period, truth, now);
         truth.has_fault = self.has_fault();
+        truth.settling_time = self.settling_time.unwrap_or(truth.settling_time);
         truth.history.record(now, period);
     }
 
@@ -253,7 +263,7 @@ impl Disturbances {
     pub(super) fn is_stressful(&self) -> bool {
         let is_wide = |rate| {
             let peers = self.ended.len() - 1;
-            self.link_rule.is_some_and(|rule| rule.is_wide(Capacity::of_host(rate), peers))
+            self.link_rule.is_some_and(|rule| rule.admits(Capacity::of_host(rate), peers))
         };
         let is_tolerated = |kind: &DisturbanceKind| match kind {
             DisturbanceKind::Bandwidth(rate) => is_wide(*rate),
@@ -261,7 +271,7 @@ impl Disturbances {
         };
 
         let loss: f64 = self.impairments().map(|impairment| impairment.loss).sum();
-        self.has_narrow_site
+        self.settling_time.is_none()
             || !self.limits.bandwidth.is_none_or(is_wide)
             || !self.active.values().all(|disturbance| is_tolerated(&disturbance.kind))
             || self.loss + loss > settling::LOSS_MAX
@@ -474,11 +484,11 @@ impl Disturbances {
     }
 }
 
-/// Returns `true` if the links of all sites are wide enough for a cluster of `members` to settle.
-fn are_wide(sites: &[Site], members: usize, rule: LinkRule) -> bool {
-    let is_wide = |site: &Site| {
+/// Returns `true` if the links of all sites meet a rule in a cluster of `members`.
+fn sites_meet(sites: &[Site], members: usize, rule: &LinkRule) -> bool {
+    let is_admitted = |site: &Site| {
         let pairs = site.ids().len() * members.saturating_sub(site.ids().len());
-        site.links().all(|(_, link)| rule.is_wide(link, pairs))
+        site.links().all(|(_, link)| rule.admits(link, pairs))
     };
 
     // A round trip passes the queues of at most two sites.
@@ -486,5 +496,6 @@ fn are_wide(sites: &[Site], members: usize, rule: LinkRule) -> bool {
     let mut queues = Vec::from_iter(sites.iter().map(queues));
     queues.sort_unstable();
 
-    sites.iter().all(is_wide) && queues.iter().rev().take(2).sum::<Duration>() <= rule.queues_max
+    sites.iter().all(is_admitted)
+        && queues.iter().rev().take(2).sum::<Duration>() <= rule.queues_max
 }

@@ -53,6 +53,11 @@ fn sites_settle() {
 }
 
 #[test]
+fn short_outages_get_nobody_reported_down() {
+    assert_holds("false-removal", "outages", 0..12);
+}
+
+#[test]
 fn transfers_leave_queues_short_and_broadcasts_catch_up() {
     assert_holds("catches-up", "transfers", 0..12);
 }

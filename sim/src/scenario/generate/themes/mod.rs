@@ -46,6 +46,7 @@ pub(super) const THEMES: &[(&str, Theme)] = &[
     ("lifecycle", lifecycle),
     ("load", load::clients),
     ("node", node),
+    ("outages", sites::outages),
     ("paths", paths),
     ("pauses", pauses),
     ("recovery", recovery::cores),

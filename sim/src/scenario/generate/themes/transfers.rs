@@ -25,9 +25,9 @@ pub(super) fn transfers(draft: &mut Draft) {
 
     // Both presets get the rates of `lan`, below which few transfers would complete.
     let params = Params::derive(&draft.cluster());
-    let rule = LinkRule::of(Preset::Lan, &params).expect("the preset has a rule");
+    let rule = LinkRule::wide(Preset::Lan, &params).expect("the preset has a rule");
     let rate = rule.rate_min((inside * outside) as usize) * draft.rng.pick(&[2, 4]);
-    let queue_ms = draft.rng.pick(&[100, 1000]).max((settling::BUFFER_MIN * 1000).div_ceil(rate));
+    let queue_ms = draft.rng.pick(&[100, 1000]).max(rule.queue_min_ms(rate));
 
     let link = format!("{{ rate = {rate}, queue = \"{queue_ms}ms\" }}");
     line(&mut draft.tables, format_args!("\n[[site]]\nmembers = {{ group = \"site\" }}"));
