@@ -163,10 +163,9 @@ impl Prober {
         self.check.as_ref().map(|check| check.schedule.fails_at(params))
     }
 
-    /// Returns `true` if no check is running, or if the check is waiting for its second probe
-    /// train.
+    /// Returns `true` if no check is running, or if the check is waiting after a probe train.
     pub(super) fn is_quiet(&self) -> bool {
-        self.check.as_ref().is_none_or(|check| check.schedule.is_between_trains())
+        self.check.as_ref().is_none_or(|check| check.schedule.is_after_train())
     }
 
     pub(super) fn has_prolonged_check(&self) -> bool {

@@ -301,7 +301,7 @@ impl Subject {
     }
 
     /// Checks a member that is not live at once, because it has been heard from. A check that is
-    /// waiting for its second probe train starts over.
+    /// waiting after a probe train starts over.
     pub(super) fn on_contact(&mut self, now: Mono) {
         if !self.is_live() && self.prober.is_quiet() {
             self.prober.cancel();
