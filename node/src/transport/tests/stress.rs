@@ -45,6 +45,23 @@ fn pings_are_sent_under_congestion() {
 }
 
 #[test]
+fn pings_do_not_push_a_backlog_into_a_long_queue() {
+    let mut world = World::pair();
+    world.rtt = Duration::from_secs(3);
+    world.frame(1, 2, Lane::Records, &[1; 60_000]);
+    world.run(Duration::from_secs(4));
+
+    let send_train = |world: &mut World| (0..14).filter(|_| world.ping(1, 2, b"ping")).count();
+    assert_eq!(send_train(&mut world), 1);
+
+    world.rtt = RTT;
+    world.until(|world| !world.end(2).frames.is_empty());
+    world.run(Duration::from_secs(3));
+    world.frame(1, 2, Lane::Records, &[1; 60_000]);
+    assert_eq!(send_train(&mut world), 14, "the queue has drained");
+}
+
+#[test]
 fn pings_are_still_sent_to_dead_peer() {
     let mut world = World::pair();
     world.frame(1, 2, Lane::Records, &[1; 60_000]);

@@ -14,7 +14,7 @@ const CUTS: u8 = 4;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ceiling {
-    normal: f64,
+    pub(super) normal: f64,
     /// A foreign round trip, and the minute in which it was found.
     foreign: Option<(f64, u64)>,
     /// The number of cuts in a row.
