@@ -169,7 +169,7 @@ fn broadcasts_that_expire_during_a_partition_are_reported_as_missed() {
 }
 
 /// The bulk is twice what the last member's link can carry. With many topics, all seven neighbours
-/// send at once. A small broadcast's offer and body then each wait for a large one, which takes 1.4 s.
+/// send at once.
 #[test]
 fn bulk_of_one_author_does_not_hold_up_another() {
     for (topics, rate, queue) in

@@ -89,8 +89,7 @@ impl Invariant for AuditBound {
 fn bound(snapshot: &WorldSnapshot<'_>, observer: usize, subject: usize) -> Duration {
     let WorldSnapshot { world, truth, params, .. } = *snapshot;
     let crashed = truth.facts[subject].crashed.unwrap_or_else(|| snapshot.now());
-    let allowance = |member| truth.late_allowance(member, params, crashed);
 
     let prompt = params.prompt_audit_bound(world.len() as u32, world.has_packets());
-    prompt * truth.cpu_slowdown + allowance(observer).max(allowance(subject))
+    prompt * truth.cpu_slowdown + truth.late_allowance([observer, subject], params, crashed)
 }

@@ -30,9 +30,8 @@ impl Invariant for CrashDetected {
         // exited.
         let bound = |observer: usize, subject: usize| match truth.facts[subject].crashed {
             Some(at) => {
-                let allowance = |member| truth.late_allowance(member, snapshot.params, at);
                 snapshot.params.detection * truth.cpu_slowdown
-                    + allowance(subject).max(allowance(observer))
+                    + truth.late_allowance([observer, subject], snapshot.params, at)
             }
             None => snapshot.bound(),
         };

@@ -257,8 +257,8 @@ impl Stats {
 
             // Members cannot be expected to have detected a very recent crash.
             let late = waiting.iter().filter(|delay| {
-                let allowance = |member| truth.late_allowance(member, params, now - delay.waited);
-                delay.waited >= truth.grace + allowance(*member).max(allowance(delay.observer))
+                let pair = [*member, delay.observer];
+                delay.waited >= truth.grace + truth.late_allowance(pair, params, now - delay.waited)
             });
             let observers: Vec<_> = late.map(|delay| delay.observer).collect();
             if !observers.is_empty() {

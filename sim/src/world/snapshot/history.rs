@@ -3,7 +3,7 @@
 
 use crate::world::net::{Impairment, PathEffect, PathFault};
 use core::time::Duration;
-use ifrit_core::Mono;
+use ifrit_core::{Mono, internals::PATH_DELAY_MAX};
 use serde::{Deserialize, Serialize};
 use std::{fmt, sync::Arc};
 
@@ -86,6 +86,16 @@ pub(crate) struct Period {
 }
 
 impl Period {
+    fn has_loss(&self) -> bool {
+        let drops = |fault: &Arc<PathFault>| match fault.effect {
+            PathEffect::Steady(impairment) => impairment.loss > 0.0,
+            PathEffect::Cut | PathEffect::Bursts { .. } => true,
+        };
+        self.network.loss > 0.0
+            || self.members.iter().any(|member| member.packets.loss > 0.0 || member.group != 0)
+            || self.path_faults.iter().any(drops)
+    }
+
     /// Returns an assumption of accuracy that fails. With the same member at both ends, the other
     /// end is flawless, but behind every path fault that concerns the member.
     pub(crate) fn excuse(
@@ -215,15 +225,26 @@ impl ConditionHistory {
         self.since(since).filter_map(excuse).min().or(cut).or(bandwidth)
     }
 
-    /// Returns `true` if the packets of `member` have been delayed or often lost since `since`. A cut
+    /// Returns the most that faults can have added to a round trip of `member` since `since`. A cut
     /// does not count, because it lets no response through.
-    pub(crate) fn was_late(&self, member: usize, since: Mono) -> bool {
-        let is_late = |period: &Period| {
-            let excuse = period.excuse(member, member, self.round_trip_max);
-            excuse.is_some_and(|excuse| excuse != Excuse::Cut)
-        };
-        self.saturated_at[member].max(self.starved_at[member]) >= Some(since)
-            || self.since(since).any(is_late)
+    pub(crate) fn lateness(&self, member: usize, since: Mono) -> Duration {
+        let excuse = |period: &Period| period.excuse(member, member, self.round_trip_max);
+        let excuses = Vec::from_iter(self.since(since).filter_map(excuse));
+        let is_slow = excuses.contains(&Excuse::SlowNetwork);
+
+        // Each lost round adds to the delay of a path, so only latency alone has a lower bound.
+        let is_unbounded =
+            excuses.iter().any(|it| !matches!(it, Excuse::Cut | Excuse::SlowNetwork))
+                || (is_slow && self.since(since).any(Period::has_loss))
+                || self.saturated_at[member].max(self.starved_at[member]) >= Some(since);
+
+        if is_unbounded {
+            PATH_DELAY_MAX
+        } else if is_slow {
+            self.longest_delay(member, since) * 2
+        } else {
+            Duration::ZERO
+        }
     }
 
     /// Returns the most that faults have added to the latency of `member` since `since`.
@@ -257,6 +278,23 @@ impl ConditionHistory {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn latency_alone_explains_only_its_own_lateness() {
+        let second = Duration::from_secs(1);
+        let lateness = |loss, delay| {
+            let mut history = ConditionHistory::new(2, Duration::from_millis(150));
+            let mut members = vec![MemberConditions::default(); 2];
+            members[0].packets = Impairment { loss, delay };
+            let network = Impairment::default();
+            history.record(Mono::ORIGIN, Period { network, members, path_faults: Vec::new() });
+            [0, 1].map(|member| history.lateness(member, Mono::ORIGIN))
+        };
+
+        assert_eq!(lateness(0.1, Duration::ZERO), [Duration::ZERO; 2]);
+        assert_eq!(lateness(0.0, second), [second * 2, Duration::ZERO]);
+        assert_eq!(lateness(0.1, second), [PATH_DELAY_MAX, Duration::ZERO]);
+    }
 
     #[test]
     fn only_conditions_beyond_the_assumptions_excuse() {

@@ -284,23 +284,21 @@ impl GroundTruth {
         self.delayed_at.is_some_and(|at| now < at + self.delay_memory)
     }
 
-    /// Returns the time by which `member` and its peers may wait longer for each other, because the
-    /// scenario has made its responses late shortly before `at` (R25). It is zero for every other
-    /// member.
-    pub fn late_allowance(&self, member: usize, params: &Params, at: Mono) -> Duration {
-        let fact = &self.facts[member];
-        let since = at - params.late_allowance(PATH_DELAY_MAX);
+    /// Returns the time by which two members may wait longer for each other, because the scenario has
+    /// made their responses late shortly before `at` (R25). It is zero for all other pairs.
+    pub fn late_allowance(&self, pair: [usize; 2], params: &Params, at: Mono) -> Duration {
+        let lateness = |member: usize| {
+            let fact = &self.facts[member];
+            if !fact.correct || self.tampered.contains(&member) {
+                return PATH_DELAY_MAX;
+            }
 
-        if !fact.correct || self.tampered.contains(&member) || self.history.was_late(member, since)
-        {
-            params.late_allowance(PATH_DELAY_MAX)
-        } else if at < fact.paused_until + params.late_allowance(params.patience)
-            && fact.paused_until != Mono::ORIGIN
-        {
-            params.late_allowance(params.patience)
-        } else {
-            Duration::ZERO
-        }
+            let has_paused = fact.paused_until != Mono::ORIGIN
+                && at < fact.paused_until + params.late_allowance(params.patience);
+            let pause = if has_paused { params.patience } else { Duration::ZERO };
+            pause + self.history.lateness(member, at - params.late_allowance(PATH_DELAY_MAX))
+        };
+        params.late_allowance(pair.map(lateness).into_iter().sum())
     }
 
     /// Returns `true` if `member` is disturbed, or was disturbed less than the detection bound ago.
