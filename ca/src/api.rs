@@ -444,9 +444,6 @@ impl HttpApi {
         // Do not probe on early check-ins, which could be used to flood the address.
         let probed = if self.is_probing && !is_early { addr } else { None };
         let is_reached = probed.and_then(|addr| self.probe_caller(caller, &addr, source));
-        if is_reached == Some(true) {
-            self.presence().on_reached(&caller.id);
-        }
 
         let response = CheckInResponse {
             lists,

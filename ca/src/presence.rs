@@ -2,14 +2,8 @@
 //!
 //! Waiting for overdue check-ins would take too long: up to two hours in a large cluster. Instead,
 //! the CA probes all joined members, which is called a *survey*. It concludes that no joined member
-//! is left if none of them answers, and either
-//!
-//! * each of them has answered one before, or
-//! * none has checked in for [`SILENCE`], during which other requests have arrived.
-//!
-//! A failed probe says nothing about a member that has never been reached, because a firewall may
-//! separate the CA from a running cluster. This state is not stored, so after a restart of the CA
-//! only the second condition applies.
+//! is left if none of them answers, and none has checked in for [`SILENCE`], during which other
+//! requests have arrived. Failed probes alone prove nothing, because a firewall may drop them.
 
 use ifrit_core::{MemberId, Mono};
 use ifrit_node::Contact;
@@ -34,10 +28,7 @@ enum State {
     /// The member has reported that it has not joined.
     Joining,
     /// The member has joined, or was told that it may do so alone.
-    Joined {
-        /// Whether it has answered a probe.
-        was_reached: bool,
-    },
+    Joined,
 }
 
 #[derive(Debug)]
@@ -88,22 +79,12 @@ impl Presence {
 
     /// Handles a member that has joined, or was told that it may do so alone.
     pub(super) fn on_joined(&mut self, id: MemberId, addr: Option<&Contact>, now: Mono) {
-        let was_reached = self.members.get(&id).is_some_and(|member| {
-            Some(&member.addr) == addr && member.state == State::Joined { was_reached: true }
-        });
-        self.update(id, addr, State::Joined { was_reached }, now);
+        self.update(id, addr, State::Joined, now);
 
         self.silent_from = self.silent_from.max(now + SILENCE);
         self.check_ins += 1;
         if addr.is_some() {
             self.latest = Some(id);
-        }
-    }
-
-    pub(super) fn on_reached(&mut self, id: &MemberId) {
-        if let Some(Member { state: State::Joined { was_reached }, .. }) = self.members.get_mut(id)
-        {
-            *was_reached = true;
         }
     }
 
@@ -115,7 +96,7 @@ impl Presence {
     /// sample may contain no survivor.
     pub(super) fn latest(&self) -> Option<&Contact> {
         let member = self.members.get(self.latest.as_ref()?)?;
-        matches!(member.state, State::Joined { .. }).then_some(&member.addr)
+        (member.state == State::Joined).then_some(&member.addr)
     }
 
     /// Begins a survey of the members that count as `running`, if its failure would show that the
@@ -123,10 +104,8 @@ impl Presence {
     pub(super) fn survey(&mut self, running: &[(MemberId, Contact)], now: Mono) -> Option<Survey> {
         let state = |id| self.members.get(id).map(|member| member.state);
         let is_silent = self.silent_from <= now;
-        let can_probe_all = running.iter().all(|(id, _)| {
-            matches!(state(id), Some(State::Joining | State::Joined { was_reached: true }))
-        });
-        if now < self.next_survey || !(is_silent || can_probe_all) {
+        let are_all_joining = running.iter().all(|(id, _)| state(id) == Some(State::Joining));
+        if now < self.next_survey || !(is_silent || are_all_joining) {
             return None;
         }
         self.next_survey = now + SURVEY_INTERVAL;
@@ -171,12 +150,8 @@ mod tests {
     }
 
     #[test]
-    fn failed_probe_counts_only_for_a_member_that_was_reached() {
-        let mut presence = with_joined_member();
-        assert!(presence.survey(&[member(1)], START).is_none());
-
-        presence.on_reached(&member(1).0);
-        assert_eq!(presence.survey(&[member(1)], START).unwrap().members, [member(1)]);
+    fn failed_probes_count_only_after_silence() {
+        assert!(with_joined_member().survey(&[member(1)], START).is_none());
     }
 
     #[test]
