@@ -13,6 +13,44 @@ use std::{
 };
 
 #[test]
+fn typo_does_not_mean_something_else() {
+    let world = World::new();
+    let ca = Ca::init(&world, "ca");
+    for (command, flag) in [("invite", "--expires=15M"), ("rotate", "--overlap=90M")] {
+        world
+            .run(&["ca", command, "--dir", &ca.dir, flag])
+            .expect_code(2)
+            .expect_stderr(&["ambiguous"]);
+    }
+
+    let show = |flag| world.run(&["config", "show", flag]);
+    for flag in [
+        "--log=warning",
+        "--log=info,verbose",
+        "--drain-time=5M",
+        "--seed-addr=10.0.0.1 10.0.0.2",
+        "--seed-addr=10.0.0.1;10.0.0.2",
+        "--seed-addr=http://node1:8301",
+        "--ca=[ca.example]:8300",
+    ] {
+        show(flag).expect_code(2).expect_stderr(&["invalid value"]);
+    }
+    for flag in
+        ["--log=INFO ", "--log=warn, ifrit=debug", "--seed-addr=[fe80::1%2]:8301,node_1.example."]
+    {
+        show(flag).expect_code(0);
+    }
+
+    // Neither an empty filter nor a misspelt target hides warnings.
+    let net = world.path("net");
+    world.ok(&["ca", "init", "--open", "--dir", net.to_str().unwrap()]);
+    for log in ["--log=", "--log=ifirt=debug"] {
+        let agent = world.agent("node", &[log, "--open", net.join("root.pem").to_str().unwrap()]);
+        agent.wait_for_log("this is an open cluster");
+    }
+}
+
+#[test]
 fn tools_report_invalid_input() {
     let world = World::new();
     let ca = Ca::init(&world, "ca");

@@ -91,7 +91,7 @@ struct Args {
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u8).range(5..=200))]
     agents: u8,
     /// Duration of the test.
-    #[arg(long = "for", default_value = "5m", value_parser = humantime::parse_duration)]
+    #[arg(long = "for", default_value = "5m", value_parser = ifrit_driver::duration::parse_duration)]
     span: Duration,
     /// Seed for choosing faults and the affected agents.
     #[arg(long, default_value_t = 1)]

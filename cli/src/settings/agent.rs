@@ -432,7 +432,7 @@ impl AgentSettings {
         Ok(())
     }
 
-    /// Returns the root certificate of the open cluster, if one is configured.
+    /// Returns the secret of the open cluster, if one is configured.
     pub(crate) fn open_root(&self) -> anyhow::Result<Option<Vec<u8>>> {
         let Some(file) = &self.open else { return Ok(None) };
 

@@ -3,6 +3,7 @@
 use super::tags::{Name, Tag};
 use axum::http::Uri;
 use clap::ValueEnum;
+pub(crate) use ifrit_driver::duration::parse_duration;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 use std::{
     fmt,
@@ -10,7 +11,7 @@ use std::{
     str::FromStr,
     time::Duration,
 };
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::{EnvFilter, filter::LevelFilter};
 
 /// Implements the traits that clap and serde need, given a parser, an error message and a
 /// formatter.
@@ -51,24 +52,13 @@ macro_rules! text_value {
     };
 }
 
-/// Parses a duration with a unit.
-pub(crate) fn parse_duration(text: &str) -> Result<Duration, humantime::DurationError> {
-    // humantime panics on some sums near the largest duration. These limits rule them out.
-    let mut numbers = text.split(|c: char| !c.is_ascii_digit() && !c.is_whitespace());
-    if text.len() > 64 || numbers.any(|number| number.trim().len() > 10) {
-        return Err(humantime::DurationError::NumberOverflow);
-    }
-
-    humantime::parse_duration(text)
-}
-
 /// A duration, written with a unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Span(pub(crate) Duration);
 text_value!(
     Span,
     |text| parse_duration(text).ok().map(Span),
-    "expected a duration such as 500ms, 5s or 2m",
+    "expected a duration such as 500ms, 5s or 2m, with the unit in lower case",
     |span| humantime::format_duration(span.0).to_string()
 );
 
@@ -100,8 +90,8 @@ text_value!(
         let (host, port) = text.rsplit_once(':')?;
         let port: u16 = port.parse().ok()?;
 
-        let is_bracketed = host.starts_with('[') && host.ends_with(']');
-        let is_host = !host.is_empty() && (!host.contains(':') || is_bracketed);
+        let is_host = text.parse::<SocketAddr>().is_ok()
+            || host.parse().is_ok_and(|HostName(name)| name == host);
         (is_host && port > 0).then(|| HostPort(text.to_owned()))
     },
     "expected HOST:PORT, with an IPv6 address in brackets",
@@ -203,21 +193,31 @@ text_value!(
     |mode| format!("{:04o}", mode.0)
 );
 
-/// A validated log filter, in `RUST_LOG` syntax.
+/// A validated log filter, in `RUST_LOG` syntax. A target needs a level, because `EnvFilter` would take
+/// a misspelt level for a target, and log nothing else.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LogFilter(String);
 text_value!(
     LogFilter,
-    |text| EnvFilter::try_new(text).ok().map(|_| LogFilter(text.to_owned())),
+    |text| {
+        let directives = text.split(',').map(str::trim).filter(|it| !it.is_empty());
+        let directives = Vec::from_iter(directives);
+        let has_level = |it: &&str| it.contains('=') || it.parse::<LevelFilter>().is_ok();
+
+        let text = if directives.is_empty() { "info".to_owned() } else { directives.join(",") };
+        let is_valid = directives.iter().all(has_level) && EnvFilter::try_new(&text).is_ok();
+        is_valid.then_some(LogFilter(text))
+    },
     "expected error, warn, info, debug or trace, or a list such as warn,ifrit=debug",
     |filter| filter.0.clone()
 );
 
 impl LogFilter {
-    /// Builds the filter. `quinn_proto` defaults to errors only: it warns about every malformed
-    /// packet, which would let any unknown peer flood the log.
+    /// Builds the filter. Other targets default to warnings, so that a misspelt one hides none.
+    /// `quinn_proto` defaults to errors only: it warns about every malformed packet, which would let
+    /// any unknown peer flood the log.
     pub(crate) fn filter(&self) -> EnvFilter {
-        EnvFilter::new(format!("quinn_proto=error,{}", self.0))
+        EnvFilter::new(format!("warn,quinn_proto=error,{}", self.0))
     }
 }
 

@@ -25,7 +25,7 @@ pub(crate) struct Args {
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// How long to search: 30s, 5m, 1h
-    #[arg(long = "for", value_name = "DURATION", default_value = "1m", value_parser = humantime::parse_duration)]
+    #[arg(long = "for", value_name = "DURATION", default_value = "1m", value_parser = ifrit_driver::duration::parse_duration)]
     span: Duration,
     /// Number of searches to run in parallel [default: one per CPU]
     #[arg(long)]
