@@ -49,8 +49,8 @@ pub enum StreamError {
     /// The peer finished the stream in the middle of a message.
     #[error("the stream ended in the middle of a message")]
     Truncated,
-    /// The link was lost, or the peer is down. Data that was sent but not acknowledged may still
-    /// have arrived.
+    /// The link was lost, the peer is down, or it has lost a role with which it opened the stream.
+    /// Data that was sent but not acknowledged may still have arrived.
     #[error("the link was lost")]
     Lost,
     /// The member is not in the view.

@@ -1,6 +1,7 @@
 //! The application layer's interface to the core's membership view.
 
 use ifrit_core::{MemberId, Protocol, crypto::PublicKey, view::State};
+use std::collections::BTreeSet;
 
 /// The membership queries needed by the application layer.
 pub(crate) trait Directory {
@@ -17,6 +18,8 @@ pub(crate) trait Directory {
     fn is_known(&self, member: &MemberId) -> bool;
     /// Returns the member's public key, or `None` if the member is unknown.
     fn key(&self, member: &MemberId) -> Option<PublicKey>;
+    /// Returns the member's roles, without those that the CA has withdrawn.
+    fn roles(&self, member: &MemberId) -> BTreeSet<String>;
     /// Returns the neighbours on all rings.
     fn neighbours(&self) -> Vec<MemberId>;
     /// Returns `true` if `member` is a ring neighbour.
@@ -52,6 +55,10 @@ impl Directory for Protocol {
 
     fn key(&self, member: &MemberId) -> Option<PublicKey> {
         self.view().key(member)
+    }
+
+    fn roles(&self, member: &MemberId) -> BTreeSet<String> {
+        self.view().grant(member).roles
     }
 
     fn neighbours(&self) -> Vec<MemberId> {

@@ -50,6 +50,7 @@ use self::{
     streams::{Framing, LocalStreams, MessageStreams},
 };
 use crate::{
+    Code,
     diagnostics::{
         offenders::{Offence, Offenders},
         stats::{AppCounters, Queue},
@@ -426,6 +427,17 @@ impl<'a> Session<'a> {
         self.advance_queues();
     }
 
+    /// Ends the streams that a member has opened with a role that it has since lost, because a
+    /// handler checks the roles only once.
+    pub(crate) fn on_grant_changed(&mut self, member: MemberId) {
+        let Self { parts, io } = self;
+        for id in parts.messages.with_lost_role(&member, io) {
+            parts.framing.drop_outgoing(id);
+            parts.framing.drop_incoming(id);
+            parts.messages.abort(id, Reset::Code(Code::Forbidden.into()), io);
+        }
+    }
+
     /// Fails the requests and streams of a member that is down. After a will or a revocation, its
     /// link stays open for a moment.
     pub(crate) fn on_member_down(&mut self, member: MemberId) {
@@ -450,7 +462,7 @@ impl<'a> Session<'a> {
                 Owner::MessageStreams(id) => {
                     parts.framing.drop_outgoing(id);
                     parts.framing.drop_incoming(id);
-                    parts.messages.abort(id, io);
+                    parts.messages.abort(id, Reset::Dropped, io);
                 }
             }
         }

@@ -139,8 +139,8 @@ pub enum WaitFor {
     Link,
     /// A request's deadline.
     Request,
-    /// The next renewal or check-in, a step of a shutdown, or the time at which an output's result
-    /// is overdue.
+    /// The next renewal or check-in, a step of a shutdown, a check for [stalls](crate::Node::stalls),
+    /// or the time at which an output's result is overdue.
     Upkeep,
 }
 

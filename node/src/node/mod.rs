@@ -141,6 +141,9 @@ pub struct Node {
     stopped: bool,
     /// Epoch and number of contacts for which wills were last signed (R21).
     wills_signed_for: Option<(u64, usize)>,
+    /// The wills that were last saved.
+    wills: Option<Wills>,
+    stalls: u64,
     /// Where any packets of live members on other hosts have arrived.
     used: RecentAddrs,
     /// Where the probes and handshakes of live members have arrived.
@@ -179,8 +182,7 @@ impl Node {
     /// gap.
     ///
     /// **Keep the recording secret.** It contains the application's messages. Whoever reads the
-    /// recording while it is being written can hide a crash from this member. In an open cluster,
-    /// whoever has the recording can join.
+    /// recording while it is being written can hide a crash from this member.
     ///
     /// # Errors
     /// Returns a [`NodeError`] if the configuration is invalid.
@@ -196,6 +198,12 @@ impl Node {
         now: Now,
         provider: Arc<CryptoProvider>,
     ) -> Result<Self, NodeError> {
+        if config.identity.root.derived_key().is_some() {
+            tracing::warn!(
+                "not recording, because a recording would let its reader join this open cluster: to record, move to a new cluster from `ifrit ca init --open`"
+            );
+        }
+
         Self::build(config, origin, now, provider, |core, me, stored, seed| {
             let (protocol, recorder) =
                 Recorder::start(core, me, stored, seed, now, RECORD_WAITING_MAX)?;
@@ -314,6 +322,8 @@ impl Node {
             confirm_at: None,
             stopped: false,
             wills_signed_for: None,
+            wills: None,
+            stalls: 0,
             used: RecentAddrs::default(),
             reached: RecentAddrs::default(),
             advertised: Advertised::Unknown,
@@ -444,6 +454,15 @@ impl Node {
 
         let Packet { to, local, ecn, segment, bytes, .. } = self.packet.insert(packet);
         NodeOutput::Packet { to: *to, local: *local, ecn: *ecn, segment: *segment, bytes, reply }
+    }
+
+    /// Returns how often the member has been stalled for longer than the patience, by its own clock.
+    /// A stall of more than three quarters of the patience can count too.
+    ///
+    /// Other members may have reported it down meanwhile, and taken over its work. The number rises
+    /// before any event that follows the stall.
+    pub fn stalls(&self) -> u64 {
+        self.stalls
     }
 
     /// Returns a read-only view of the core's state.

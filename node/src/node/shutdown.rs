@@ -5,7 +5,7 @@
 //!  stop ────────────────► Finishing ────────────► Stopped
 //! ```
 
-use super::{Node, PendingOutput};
+use super::{Node, PendingOutput, Save};
 use crate::app::{NodeEvent, Unfinished};
 use ifrit_core::{Command, Inbox, Mono, Now};
 use std::time::Duration;
@@ -174,7 +174,11 @@ impl Node {
                 self.shutdown.outcome.is_unheard = self.is_departure_unheard();
                 self.begin_stopping();
             }
-            ShutdownPhase::Stopped if !self.stopped => self.close(now),
+            ShutdownPhase::Stopped if !self.stopped => {
+                let wills = self.wills.take().map(|wills| Save::Wills(wills.after_shutdown()));
+                self.pending.extend(wills.map(|wills| PendingOutput::Persist(None, wills)));
+                self.close(now);
+            }
             _ => return false,
         }
         true

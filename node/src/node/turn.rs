@@ -6,7 +6,8 @@ use crate::{
     app::NodeEvent,
     diagnostics::offenders::Offence,
     limits::{
-        CONFIRM_INTERVAL, REFUSED_RETRY, RETIRED_LINK_GOSSIP_TIMES, TURN_WORK, WILL_CONTACTS,
+        CONFIRM_INTERVAL, REFUSED_RETRY, RETIRED_LINK_GOSSIP_TIMES, TURN_WORK, WAKES_PER_PATIENCE,
+        WILL_CONTACTS,
     },
     renewal::CaResponse,
     transport::{DialToken, Frame, LinkEvent},
@@ -27,6 +28,11 @@ impl Node {
         if self.clock_watchdog.on_time(self.now, now) {
             self.warn(Awaitable::Clock);
         }
+
+        // A member that has joined is never idle for that long.
+        let view = self.view();
+        let has_stalled = now.mono.since(self.now.mono) > view.params().patience && view.joined();
+        self.stalls += u64::from(has_stalled);
 
         self.now = Now { mono: self.now.mono.max(now.mono), wall: now.wall };
         self.now
@@ -225,6 +231,9 @@ impl Node {
         } else {
             self.transport.lanes().has_deferred().then_some(self.retry_at)
         };
+        let view = self.view();
+        let stall_check = now.mono + view.params().patience / WAKES_PER_PATIENCE;
+
         let deadlines = [
             (retry, WaitFor::Backlog),
             (self.core_deadline, WaitFor::Core(self.core_reason)),
@@ -233,6 +242,7 @@ impl Node {
             (self.ca.deadline(), WaitFor::Upkeep),
             (self.awaited.deadline(), WaitFor::Upkeep),
             (self.shutdown_deadline(), WaitFor::Upkeep),
+            (view.joined().then_some(stall_check), WaitFor::Upkeep),
         ];
 
         let earliest =
@@ -582,6 +592,10 @@ impl Node {
             {
                 self.ca.check_renewal(now.mono)
             }
+            // The second reports a new grant of a member that has left, whose streams may be open.
+            (Notification::Updated { .. } | Notification::ValuesChanged { .. }, Some(member)) => {
+                self.session(now).on_grant_changed(member)
+            }
             // The link to a revoked member stays open for a moment, but only to carry the proof.
             (
                 Notification::Down { .. }
@@ -644,7 +658,7 @@ impl Node {
 
         let contacts = view.neighbours().filter_map(|id| view.member(id)).take(WILL_CONTACTS);
         let to = contacts.flat_map(|member| member.addrs).collect();
-        Some(Wills::new(signer.clone(), note, to))
+        Some(self.wills.insert(Wills::new(signer.clone(), note, to)).clone())
     }
 
     pub(super) fn snapshot(&self) -> Vec<u8> {

@@ -16,11 +16,21 @@ pub struct Wills {
     signer: AppSigner,
     note: Note,
     to: Vec<SocketAddr>,
+    has_shut_down: bool,
 }
 
 impl Wills {
     pub(super) fn new(signer: AppSigner, note: Note, to: Vec<SocketAddr>) -> Self {
-        Self { signer, note, to }
+        Self { signer, note, to, has_shut_down: false }
+    }
+
+    pub(super) fn after_shutdown(self) -> Self {
+        Self { has_shut_down: true, ..self }
+    }
+
+    /// Returns `true` if the member has left or stopped in order, so that its exit is no crash.
+    pub fn has_shut_down(&self) -> bool {
+        self.has_shut_down
     }
 
     /// Returns the note that the wills supersede.
@@ -41,7 +51,7 @@ impl Wills {
 
 impl PartialEq for Wills {
     fn eq(&self, other: &Self) -> bool {
-        (&self.note, &self.to) == (&other.note, &other.to)
+        (&self.note, &self.to, self.has_shut_down) == (&other.note, &other.to, other.has_shut_down)
     }
 }
 

@@ -37,6 +37,7 @@ use crate::{
 use bytes::{Buf, BufMut, Bytes};
 use ifrit_core::{LinkError, MemberId, Mono};
 use std::{
+    cell::LazyCell,
     collections::{BTreeMap, BTreeSet, VecDeque},
     io::Cursor,
     time::Duration,
@@ -69,6 +70,8 @@ struct AppStream {
     flow: Flow,
     /// The side that opened the stream: [`LinkUse::LocalStream`] or [`LinkUse::RemoteStream`].
     initiator: LinkUse,
+    /// The roles with which the peer has opened an incoming stream.
+    roles: BTreeSet<String>,
     /// The QUIC stream, once the recipient has accepted it.
     key: Option<StreamKey>,
     /// The QUIC stream of an outgoing stream that waits to be accepted.
@@ -92,6 +95,7 @@ impl AppStream {
             peer,
             flow,
             initiator,
+            roles: BTreeSet::new(),
             key: None,
             offered: None,
             sending: HalfState::Open,
@@ -331,12 +335,28 @@ impl MessageStreams {
 
             let topic = flow.topic.clone();
             let stream = AppStream::new(peer, flow, LinkUse::RemoteStream);
-            self.streams.insert(id, AppStream { key: Some(key), ..stream });
+            let roles = io.view.roles(&peer);
+            self.streams.insert(id, AppStream { key: Some(key), roles, ..stream });
 
             tracing::trace!(?id, from = %peer, "accepted stream");
             io.counters.streams_in += 1;
             io.events.push_back(NodeEvent::Stream(StreamEvent::Incoming { id, from: peer, topic }));
         }
+    }
+
+    /// Returns the incoming streams that `peer` has opened with a role that it no longer has.
+    pub(crate) fn with_lost_role(&self, peer: &MemberId, io: &Io<'_>) -> Vec<StreamId> {
+        let roles = LazyCell::new(|| io.view.roles(peer));
+        let has_lost_role = |id: &StreamId| {
+            self.streams.get(id).is_some_and(|it| it.roles.iter().any(|role| !roles.contains(role)))
+        };
+
+        let streams = io.transport.links_to(peer).flat_map(|link| io.streams.of_link(link));
+        let ids = streams.filter_map(|(_, owner)| match owner {
+            Owner::MessageStreams(id) => Some(id),
+            _ => None,
+        });
+        ids.filter(has_lost_role).collect()
     }
 
     /// Drops an incoming stream, if it waits to be accepted.
@@ -669,9 +689,9 @@ impl MessageStreams {
     }
 
     /// Resets a stream whose peer is down, although its link is still open.
-    pub(crate) fn abort(&mut self, id: StreamId, io: &mut Io<'_>) {
+    pub(crate) fn abort(&mut self, id: StreamId, reason: Reset, io: &mut Io<'_>) {
         if let Some(stream @ &AppStream { key: Some(key), .. }) = self.streams.get(&id) {
-            io.transport.stream(key).abandon(Reset::Dropped);
+            io.transport.stream(key).abandon(reason);
             stream.release_link(&mut self.credit, io);
         }
         self.on_lost(id, StreamError::Lost, io);

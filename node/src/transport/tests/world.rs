@@ -37,6 +37,10 @@ pub(crate) struct FakeView {
 }
 
 impl Directory for FakeView {
+    fn roles(&self, _: &MemberId) -> BTreeSet<String> {
+        BTreeSet::new()
+    }
+
     fn is_link_stale(&self, _: &MemberId) -> bool {
         false
     }
