@@ -126,8 +126,10 @@ pub(crate) const HASH_ANSWER_LEAF: &[u8] = b"ifrit answer leaf 1";
 pub(crate) const HASH_ANSWER_NODE: &[u8] = b"ifrit answer node 1";
 /// Hash domain for records with an invalid signature.
 pub(crate) const HASH_FAILED: &[u8] = b"ifrit failed 1";
-/// Hash domain for the root key of an [open cluster](crate::certificate::open_signer).
+/// Hash domain for a [root key that follows from its cluster's id](crate::certificate::Root::derived_key).
 pub(crate) const HASH_OPEN: &[u8] = b"ifrit open 1";
+/// Hash domain for the [id of an open cluster](crate::certificate::open_cluster_id).
+pub(crate) const HASH_OPEN_CLUSTER: &[u8] = b"ifrit open cluster 1";
 /// Hash of a role in a revocation list.
 pub(crate) const HASH_ROLE: &[u8] = b"ifrit role 1";
 /// Hash domain for the checksums of [trace](crate::recorder) records.

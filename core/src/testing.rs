@@ -3,7 +3,7 @@
 use crate::{
     ClusterId, MemberId,
     api::config::LocalIdentity,
-    certificate::{PARAMS_OID, Root, member_uri, open_signer, profile},
+    certificate::{PARAMS_OID, Root, member_uri, open::derive_key, profile},
     crypto::{P256Signer, P256Verifier, Signer},
     params::{ClusterParams, ClusterSpec, ParamsError},
 };
@@ -74,7 +74,7 @@ const HEADER: &[u8] = b"\xa0\x03\x02\x01\x02\x02\x01\x01";
 const VALIDITY: &[u8] = b"\x30\x20\x17\x0d700101000000Z\x18\x0f21991231235959Z";
 
 fn key([kind, n]: [u8; 2]) -> P256Signer {
-    open_signer(&ClusterId(crate::crypto::hash(b"test key", &[&[kind, n]])))
+    derive_key(&ClusterId(crate::crypto::hash(b"test key", &[&[kind, n]])))
 }
 
 fn certificate(subject: &[u8], subject_key: &P256Signer, extensions: &[u8]) -> Vec<u8> {

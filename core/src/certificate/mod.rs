@@ -22,7 +22,7 @@
 //! See [`Root::from_bundle`] for root rotation.
 
 mod grant;
-mod open;
+pub(crate) mod open;
 mod params;
 pub(crate) mod profile;
 mod succession;
@@ -40,7 +40,7 @@ use core::time::Duration;
 use profile::Envelope;
 
 pub use grant::{GRANT_OID, Grant, GrantError, is_member_name, is_role};
-pub use open::{OPEN_SERIAL, open_id, open_signer};
+pub use open::{OPEN_SERIAL, open_cluster_id, open_id};
 pub use params::PARAMS_OID;
 pub use succession::FormerRoot;
 

@@ -19,7 +19,6 @@
 //!   every 10 s, so an old copy predicts nothing. However, an attacker who can read the file while
 //!   it grows can collect the answers to those probes in advance, and so hide a crash from the
 //!   member.
-//! - It contains the root certificate, with which anyone can join an open cluster.
 //! - It contains the payload of every application message sent or received, and all values.
 //!
 //! # Format
@@ -103,6 +102,9 @@ impl Recorder {
     /// Creates a member as [`Protocol::new`] does, and starts recording it. The recording ends with
     /// a gap if more than `buffered_max` bytes accumulate without being taken.
     ///
+    /// A recording contains the root certificate, so it stays empty if the cluster's key
+    /// [follows from that certificate](crate::certificate::Root::derived_key).
+    ///
     /// # Errors
     /// Returns the same errors as [`Protocol::new`].
     pub fn start(
@@ -113,7 +115,12 @@ impl Recorder {
         now: Now,
         buffered_max: usize,
     ) -> Result<(Protocol, Self), ConfigError> {
-        let out = format::begin(&Header::of(&config, &me.certificate, &stored, seed, now));
+        let (out, state) = if config.root.derived_key().is_some() {
+            (Vec::new(), State::Ended)
+        } else {
+            let header = Header::of(&config, &me.certificate, &stored, seed, now);
+            (format::begin(&header), State::Running)
+        };
 
         let signer = Box::new(LoggingSigner { signer: me.signer, signatures: Vec::new() });
         let me = LocalIdentity { certificate: me.certificate, signer };
@@ -127,7 +134,7 @@ impl Recorder {
             drained: 0,
             needs_check: false,
             is_waiting: false,
-            state: State::Running,
+            state,
         };
         recorder.record_results(&mut member);
         Ok((member, recorder))

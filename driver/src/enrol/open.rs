@@ -1,4 +1,4 @@
-//! Open clusters, which have no CA: anyone with the root certificate can join.
+//! Open clusters, which have no CA: anyone with the shared secret can join.
 
 use super::{
     error::EnrolError,
@@ -6,27 +6,29 @@ use super::{
 };
 use crate::{
     host,
-    store::{Store, StoreError},
+    store::{
+        Store, StoreError,
+        pem::{parse_certificates, parse_key},
+    },
 };
 use ifrit_core::{
     ClusterId, Wall,
-    certificate::{CertificateError, OPEN_SERIAL, Root, open_id, open_signer},
+    certificate::{CertificateError, OPEN_SERIAL, Root, open_cluster_id, open_id},
     crypto::{P256Signer, Signer},
     params::ClusterSpec,
 };
 use ifrit_node::{
-    internals::{ROOT_VALIDITY, backdated},
+    internals::{ROOT_VALIDITY, backdated, pkcs8},
     pki::{Authority, AuthorityError, Identity, RingVerifier, pem},
 };
-use rustls_pki_types::{CertificateDer, pem::PemObject};
 
 /// An error that occurred while joining an open cluster. Nothing is modified, unless noted
 /// otherwise.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
-    /// The input is not a PEM-encoded certificate.
-    #[error("the open cluster's root is not a PEM file containing a certificate: {0}")]
+    /// The secret is not a PEM-encoded certificate with its key.
+    #[error("the open cluster's secret is not a PEM file as `ifrit ca init --open` writes it: {0}")]
     Pem(String),
     /// The certificate is not a valid root.
     #[error("invalid open cluster root: {0}")]
@@ -49,15 +51,14 @@ impl From<CertificateError> for OpenError {
 }
 
 /// Creates an open cluster from `spec`, valid from ten minutes before `now`. Returns the root and
-/// its PEM encoding. The cluster stops working when the root expires, after ten years.
+/// the cluster's shared secret. The cluster stops working when the root expires, after ten years.
 ///
-/// **The root certificate is the cluster's shared secret.** Store and distribute it like a private
-/// key. Each member passes it to [`join_open_cluster`], and needs no CA.
+/// The secret is the root certificate and its private key, in PEM. Each member passes it to
+/// [`join_open_cluster`], and needs no CA.
 ///
 /// **An open cluster has none of the guarantees against attackers:** a single machine with the
 /// secret can join as any number of members, and generate keys until it obtains the ring positions
-/// it wants. Nobody can be revoked. Use it among mutually trusting members, or in tests. See
-/// [`ifrit_core::certificate::open_signer`] for the guarantees that remain.
+/// it wants. Nobody can be revoked. Use it among mutually trusting members, or in tests.
 ///
 /// # Errors
 /// Returns [`AuthorityError::Params`] if `spec` cannot be satisfied.
@@ -65,53 +66,59 @@ pub fn create_open_cluster(
     spec: &ClusterSpec,
     now: Wall,
 ) -> Result<(Root, String), AuthorityError> {
-    let cluster = ClusterId(host::system().random());
+    let key = host::system().generate_key();
+    let cluster = open_cluster_id(&key.public_key());
+    let key_pem = pem("PRIVATE KEY", &pkcs8(&key));
 
     let not_before = backdated(now, 600);
     let not_after = now + ROOT_VALIDITY;
-    let authority = Authority::create(open_signer(&cluster), cluster, spec, not_before, not_after)?;
+    let authority = Authority::create(key, cluster, spec, not_before, not_after)?;
 
     let root = authority.root().clone();
-    let text = pem("CERTIFICATE", root.der());
+    let text = pem("CERTIFICATE", root.der()) + &key_pem;
     Ok((root, text))
 }
 
-/// Creates a new identity in the open cluster with the given PEM-encoded root.
+/// Creates a new identity in the open cluster with the given secret.
 ///
 /// # Errors
-/// Returns an [`OpenError`] if `root` is invalid or the cluster is not open.
-pub fn join_open_cluster(root: &[u8]) -> Result<Identity, OpenError> {
-    identity_for_key(root, host::system().generate_key())
+/// Returns an [`OpenError`] if `secret` is invalid or the cluster is not open.
+pub fn join_open_cluster(secret: &[u8]) -> Result<Identity, OpenError> {
+    identity_for_key(secret, host::system().generate_key())
 }
 
 /// Creates an identity in an open cluster and saves it in the store's directory. Reuses the key in
 /// that directory, if any, and therefore returns the same identity every time.
 ///
 /// # Errors
-/// Returns an [`OpenError`] if `root` is invalid, the cluster is not open or the directory cannot
+/// Returns an [`OpenError`] if `secret` is invalid, the cluster is not open or the directory cannot
 /// be written.
-pub fn join_open_cluster_in(root: &[u8], store: &Store) -> Result<Identity, OpenError> {
+pub fn join_open_cluster_in(secret: &[u8], store: &Store) -> Result<Identity, OpenError> {
     if let Ok(Some(stored)) = store.identity() {
-        let given = identity_for_key(root, stored.signer.clone())?.root.params.id;
+        let given = identity_for_key(secret, stored.signer.clone())?.root.params.id;
         check_cluster(store, &stored.root, given.prefix())
             .map_err(|reason| OpenError::OtherCluster(EnrolError(reason)))?;
         return Ok(stored);
     }
 
     let key = load_or_generate_key(store)?;
-    let identity = identity_for_key(root, key)?;
+    let identity = identity_for_key(secret, key)?;
     store.files().save(&identity).map_err(StoreError::from)?;
     Ok(identity)
 }
 
 /// Derives the identity for `key`. The result is deterministic.
-pub(crate) fn identity_for_key(root: &[u8], key: P256Signer) -> Result<Identity, OpenError> {
-    let der =
-        CertificateDer::from_pem_slice(root).map_err(|error| OpenError::Pem(error.to_string()))?;
+pub(crate) fn identity_for_key(secret: &[u8], key: P256Signer) -> Result<Identity, OpenError> {
+    let damaged = |what: &str| OpenError::Pem(what.to_owned());
+    let der = parse_certificates(secret).map_err(damaged)?.swap_remove(0);
     let root = Root::parse(&der, &RingVerifier)?;
-    let cluster = root.params.id;
-    let authority =
-        Authority::open(open_signer(&cluster), &der).map_err(|_| OpenError::NotOpen(cluster))?;
+    if !root.is_open() {
+        return Err(OpenError::NotOpen(root.params.id));
+    }
+
+    let root_key = root.derived_key().map_or_else(|| parse_key(secret), Ok).map_err(damaged)?;
+    let authority = Authority::open(root_key, &der)
+        .map_err(|_| damaged("its key belongs to another certificate"))?;
 
     let public_key = key.public_key();
     let id = open_id(&public_key);

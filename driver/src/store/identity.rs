@@ -1,15 +1,11 @@
 //! On-disk storage of a member's identity.
 
+use super::pem::{parse_certificates, parse_key};
 use crate::host::{Host, System};
 use ifrit_core::{certificate::Root, crypto::P256Signer};
 use ifrit_node::{
     internals::pkcs8,
     pki::{Identity, IdentityError, RingVerifier, pem, root_pem},
-};
-use p256::{SecretKey, pkcs8::DecodePrivateKey};
-use rustls_pki_types::{
-    CertificateDer, PrivatePkcs8KeyDer,
-    pem::{self, PemObject},
 };
 use std::{io, path::Path};
 
@@ -104,9 +100,9 @@ impl<'a> IdentityFiles<'a> {
 
     pub(crate) fn certificate(self) -> Result<Vec<u8>, IdentityError> {
         let path = self.dir.join(CERTIFICATE_FILE);
-        let pem = read(self.host, &path)?;
-        let der = CertificateDer::from_pem_slice(&pem).map_err(|error| damaged(&path, &error))?;
-        Ok(der.to_vec())
+        let mut certificates =
+            parse_certificates(&read(self.host, &path)?).map_err(|what| damaged(&path, what))?;
+        Ok(certificates.swap_remove(0).to_vec())
     }
 
     /// See [`load_existing_key`].
@@ -120,19 +116,12 @@ impl<'a> IdentityFiles<'a> {
 
     fn key(self) -> Result<P256Signer, IdentityError> {
         let path = self.dir.join(KEY_FILE);
-        let damaged = |what: String| IdentityError::Damaged { path: path.clone(), what };
-
         let pem = read(self.host, &path)?;
         if self.host.metadata(&path).is_ok_and(|file| file.is_exposed) {
             tracing::warn!(path = %path.display(), "private key is accessible to other users: run chmod 600 on it");
         }
 
-        let der =
-            PrivatePkcs8KeyDer::from_pem_slice(&pem).map_err(|error| damaged(error.to_string()))?;
-        let secret = SecretKey::from_pkcs8_der(der.secret_pkcs8_der())
-            .map_err(|_| damaged("not a PKCS #8 P-256 key".into()))?;
-        P256Signer::from_scalar(&secret.to_bytes().into())
-            .ok_or_else(|| damaged("the key is zero".into()))
+        parse_key(&pem).map_err(|what| damaged(&path, what))
     }
 
     /// See [`save_identity`].
@@ -178,17 +167,12 @@ impl<'a> IdentityFiles<'a> {
 
 /// Loads one or more certificates and concatenates their DER encodings.
 fn load_certificates(host: &dyn Host, path: &Path) -> Result<Vec<u8>, IdentityError> {
-    let pem = read(host, path)?;
-    let ders: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
-    match ders {
-        Ok(ders) if ders.is_empty() => Err(damaged(path, &pem::Error::NoItemsFound)),
-        Ok(ders) => Ok(ders.iter().flat_map(|der| der.iter().copied()).collect()),
-        Err(error) => Err(damaged(path, &error)),
-    }
+    let ders = parse_certificates(&read(host, path)?).map_err(|what| damaged(path, what))?;
+    Ok(ders.iter().flat_map(|der| der.iter().copied()).collect())
 }
 
-fn damaged(path: &Path, error: &pem::Error) -> IdentityError {
-    IdentityError::Damaged { path: path.into(), what: error.to_string() }
+fn damaged(path: &Path, what: &str) -> IdentityError {
+    IdentityError::Damaged { path: path.into(), what: what.to_owned() }
 }
 
 fn read(host: &dyn Host, path: &Path) -> Result<Vec<u8>, IdentityError> {

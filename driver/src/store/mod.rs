@@ -19,6 +19,7 @@
 //! version is used and a [`Warning`] is reported.
 
 mod identity;
+pub(crate) mod pem;
 mod state;
 #[cfg(test)]
 #[expect(clippy::disallowed_methods, reason = "these tests run on the real host")]
@@ -30,7 +31,7 @@ pub use self::{
         CERTIFICATE_FILE, KEY_FILE, ROOT_FILE, load_existing_key, load_identity, load_root,
         load_root_on, save_identity, save_key,
     },
-    wills::{exit_cause, publish_will},
+    wills::{exit_cause, publish_will, publish_will_if_crashed},
 };
 
 pub(crate) use self::identity::IdentityFiles;

@@ -23,6 +23,10 @@ const FILE: &str = "wills";
 /// loss tends to be bursty.
 const SEND_DELAYS: [Duration; 3] =
     [Duration::ZERO, Duration::from_millis(20), Duration::from_millis(60)];
+/// Number of checks whether an exiting process has released its directory, and their interval. The
+/// kernel closes its files one by one, so its exit can be seen first.
+const RELEASE_CHECKS: u32 = 100;
+const RELEASE_INTERVAL: Duration = Duration::from_millis(5);
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Content {
@@ -31,6 +35,8 @@ struct Content {
     pid: u32,
     to: Vec<SocketAddr>,
     wills: ByCause,
+    #[serde(default)]
+    has_shut_down: bool,
 }
 
 /// Hex-encoded signed wills, keyed by the cause's string representation.
@@ -54,8 +60,12 @@ impl WillFile {
         };
         self.signed = Some((wills.note().clone(), signed.clone()));
 
-        let content =
-            Content { pid: std::process::id(), to: wills.contacts().to_vec(), wills: signed };
+        let content = Content {
+            pid: std::process::id(),
+            to: wills.contacts().to_vec(),
+            wills: signed,
+            has_shut_down: wills.has_shut_down(),
+        };
         host.write_atomic(&dir.join(FILE), &serde_json::to_vec(&content)?)
     }
 }
@@ -105,8 +115,7 @@ pub fn exit_cause(status: ExitStatus) -> Option<Cause> {
 /// Fails if the process left no wills because it never joined, if another process is now running
 /// this member, or if nothing could be sent.
 pub fn publish_will(dir: &Path, pid: u32, cause: Cause) -> io::Result<()> {
-    let json = host::system().read_regular(&dir.join(FILE))?;
-    let content: Content = serde_json::from_slice(&json)?;
+    let content = Content::read(dir)?;
     if content.pid != pid {
         return Err(io::Error::new(
             io::ErrorKind::NotFound,
@@ -114,18 +123,60 @@ pub fn publish_will(dir: &Path, pid: u32, cause: Cause) -> io::Result<()> {
         ));
     }
 
-    // Processes in different containers can have the same id, but the lock holder is certainly
-    // alive.
-    if let Err(StoreError::Locked { .. }) = check_unused(dir) {
-        return Err(io::Error::new(
-            io::ErrorKind::ResourceBusy,
-            "another process is running this member",
-        ));
+    content.publish(dir, cause)
+}
+
+/// Like [`publish_will`], for a caller that knows only that the member's process has exited.
+///
+/// Returns `false`, and sends nothing, if the member has left or stopped in order, or has never
+/// joined. A member that restarts in order is thus not reported down.
+///
+/// # Errors
+/// Fails if a process is still running this member, or if nothing could be sent.
+pub fn publish_will_if_crashed(dir: &Path, cause: Cause) -> io::Result<bool> {
+    // The member may still be saving the outcome of its shutdown.
+    for _ in (0..RELEASE_CHECKS).take_while(|_| is_in_use(dir)) {
+        #[expect(clippy::disallowed_methods, reason = "the caller is a supervisor, not a runtime")]
+        thread::sleep(RELEASE_INTERVAL);
     }
 
-    let hex = content.wills.get(&cause.signed().to_string()).ok_or(io::ErrorKind::InvalidData)?;
-    let will = HEXLOWER.decode(hex.as_bytes()).map_err(|_| io::ErrorKind::InvalidData)?;
-    send_copies(&content.to, |to| send(&will, to))
+    match Content::read(dir) {
+        Ok(content) if content.has_shut_down => Ok(false),
+        Ok(content) => content.publish(dir, cause).map(|()| true),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+fn is_in_use(dir: &Path) -> bool {
+    matches!(check_unused(dir), Err(StoreError::Locked { .. }))
+}
+
+impl Content {
+    fn read(dir: &Path) -> io::Result<Self> {
+        // The parser's error could quote a will, which is a secret.
+        let json = host::system().read_regular(&dir.join(FILE))?;
+        serde_json::from_slice(&json).map_err(|_| damaged())
+    }
+
+    fn publish(&self, dir: &Path, cause: Cause) -> io::Result<()> {
+        // Processes in different containers can have the same id, but the lock holder is certainly
+        // alive.
+        if is_in_use(dir) {
+            return Err(io::Error::new(
+                io::ErrorKind::ResourceBusy,
+                "another process is running this member",
+            ));
+        }
+
+        let hex = self.wills.get(&cause.signed().to_string()).ok_or_else(damaged)?;
+        let will = HEXLOWER.decode(hex.as_bytes()).map_err(|_| damaged())?;
+        send_copies(&self.to, |to| send(&will, to))
+    }
+}
+
+fn damaged() -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, format!("the file `{FILE}` is damaged"))
 }
 
 /// Calls `send` for each contact after each of the [`SEND_DELAYS`]. Fails only if every call fails.
@@ -181,7 +232,7 @@ mod tests {
     fn r21_will_of_running_member_is_not_published() {
         let dir = tempfile::tempdir().expect("failed to create temp dir");
         let wills = ByCause::from([(Cause::Other.to_string(), "00".to_owned())]);
-        let content = Content { pid: 7, to: Vec::new(), wills };
+        let content = Content { pid: 7, to: Vec::new(), wills, has_shut_down: false };
         fs::write(
             dir.path().join(FILE),
             serde_json::to_vec(&content).expect("failed to serialise"),

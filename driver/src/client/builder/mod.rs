@@ -174,11 +174,11 @@ impl<R: Runtime> Builder<R> {
     /// Joins an *open cluster*, which needs only a shared secret instead of a CA, but has **none of
     /// the guarantees against attackers.**
     ///
-    /// The secret is the cluster's root certificate `root` (PEM), from `ifrit ca init --open` or
+    /// The `secret` comes from `ifrit ca init --open` or
     /// [`create_open_cluster`](crate::enrol::create_open_cluster). Anyone who has it can add
     /// members. With a [`Builder::data_dir`], the member keeps its identity across restarts.
-    pub fn open_cluster(mut self, root: impl Into<Vec<u8>>) -> Self {
-        self.source.join_method = Some(JoinMethod::Open(root.into()));
+    pub fn open_cluster(mut self, secret: impl Into<Vec<u8>>) -> Self {
+        self.source.join_method = Some(JoinMethod::Open(secret.into()));
         self
     }
 
@@ -353,8 +353,8 @@ impl<R: Runtime> Builder<R> {
     ///
     /// **Keep the file secret.** It contains certificates, addresses, tags, values and **the
     /// payloads of one-way messages**, but no private key. An attacker who can read the file while
-    /// it is being written can hide another member's crash from this member. In an open cluster,
-    /// anyone who has a copy of the file can join. The file is created with mode 0600.
+    /// it is being written can hide another member's crash from this member. The file is created
+    /// with mode 0600.
     ///
     /// Each start of the member begins a new file. Earlier traces are renamed to `PATH.1`, `PATH.2`
     /// and so on, and the oldest are deleted to stay within [`Limits::record_bytes`]. Recording

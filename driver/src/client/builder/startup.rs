@@ -424,7 +424,7 @@ async fn open_when_free(
 pub(super) enum JoinMethod {
     Invite(String),
     Token(PlatformToken),
-    /// The root certificate (PEM) of an open cluster.
+    /// The secret of an open cluster.
     Open(Vec<u8>),
 }
 
@@ -489,11 +489,11 @@ impl StateSource {
                 }
                 identity
             }
-            (None, Some(JoinMethod::Open(root)), Some(store)) => {
-                enrol::join_open_cluster_in(root, store).map_err(StartError::open)?
+            (None, Some(JoinMethod::Open(secret)), Some(store)) => {
+                enrol::join_open_cluster_in(secret, store).map_err(StartError::open)?
             }
-            (None, Some(JoinMethod::Open(root)), None) => {
-                enrol::identity_for_key(root, host.generate_key()).map_err(StartError::open)?
+            (None, Some(JoinMethod::Open(secret)), None) => {
+                enrol::identity_for_key(secret, host.generate_key()).map_err(StartError::open)?
             }
             (None, _, None) => {
                 return Err(StartError::config(

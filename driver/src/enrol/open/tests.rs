@@ -13,6 +13,47 @@ fn cluster() -> (Root, String) {
     create_open_cluster(&ClusterSpec::default(), NOW).expect("default spec is valid")
 }
 
+fn root_key(secret: &str) -> P256Signer {
+    parse_key(secret.as_bytes()).expect("the secret has a key")
+}
+
+#[test]
+fn root_certificate_admits_nobody() {
+    let ((root, _), (_, other)) = (cluster(), cluster());
+    assert!(root.derived_key().is_none());
+
+    let certificate = pem("CERTIFICATE", root.der());
+    let with_other_key = certificate.clone() + &pem("PRIVATE KEY", &pkcs8(&root_key(&other)));
+    for secret in [certificate, with_other_key] {
+        assert!(matches!(join_open_cluster(secret.as_bytes()), Err(OpenError::Pem(_))));
+    }
+}
+
+/// The secret of such a cluster is its root certificate alone.
+#[test]
+fn cluster_with_a_derived_key_is_joined_but_not_recorded() {
+    use ifrit_core::{Config, Input, Mono, Now, RngSeed, recorder::Recorder};
+
+    let recorded = |secret: &[u8]| {
+        let me = join_open_cluster(secret).expect("join");
+        let now = Now { mono: Mono::ORIGIN, wall: me.root.not_before };
+        let (config, seed) = (Config::new(me.root.clone()), RngSeed([1; 32]));
+        let (mut member, mut recorder) =
+            Recorder::start(config, me.local(), Default::default(), seed, now, 1 << 20)
+                .expect("valid configuration");
+
+        recorder.handle(&mut member, now, Input::Wake).expect("a wake-up is accepted");
+        recorder.finish();
+        recorder.take()
+    };
+
+    assert!(recorded(include_bytes!("derived-key.pem")).is_empty());
+
+    let (_, secret) = cluster();
+    let (recording, key) = (recorded(secret.as_bytes()), root_key(&secret).scalar());
+    assert!(!recording.is_empty() && !recording.array_windows().any(|bytes| *bytes == key));
+}
+
 #[test]
 fn joining_with_root_yields_distinct_valid_identities() {
     let (root, pem) = cluster();
@@ -66,8 +107,7 @@ fn cluster_with_ca_is_not_open() {
 fn key_has_exactly_one_valid_certificate() {
     let (root, pem) = cluster();
     let victim = join_open_cluster(pem.as_bytes()).expect("join");
-    let attacker =
-        Authority::open(open_signer(&root.params.id), root.der()).expect("root key is public");
+    let attacker = Authority::open(root_key(&pem), root.der()).expect("root key is shared");
     let (key, id) = (victim.certificate.key(), victim.id());
     let (begin, end) = (root.not_before, root.not_after);
     let second = Duration::from_secs(1);
@@ -92,8 +132,7 @@ fn key_has_exactly_one_valid_certificate() {
 fn certificate_with_modified_fields_is_rejected() {
     let (root, pem) = cluster();
     let victim = join_open_cluster(pem.as_bytes()).expect("join");
-    let attacker =
-        Authority::open(open_signer(&root.params.id), root.der()).expect("root key is public");
+    let attacker = Authority::open(root_key(&pem), root.der()).expect("root key is shared");
     let issue_with = |change: Change<'_>| {
         let der = attacker.issue_modified(
             &victim.certificate.key(),
@@ -142,8 +181,7 @@ fn r18_open_cluster_rejects_revocations() {
         entries: vec![RevocationEntry { id: victim.id(), until: NOW }],
         succession: vec![],
     };
-    let list =
-        fields.sign(&root.params, &mut open_signer(&root.params.id)).expect("sign revocation list");
+    let list = fields.sign(&root.params, &mut root_key(&pem)).expect("sign revocation list");
 
     let command = Command::SetRevocations(list.signed().bytes().to_vec());
     let result = member.expect("valid configuration").handle(now, Input::Command(command));
