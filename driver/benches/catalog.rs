@@ -54,7 +54,7 @@ fn measure(members: u32) -> Times {
     let now = Now { mono: Mono::ORIGIN, wall: Wall::UNIX_EPOCH };
     let hour = Duration::from_secs(3600);
     let local = Local {
-        has_complete_view: true,
+        awaited_roles: Some(Default::default()),
         has_link: true,
         ip: None,
         revocations: 0,
@@ -75,7 +75,7 @@ fn measure(members: u32) -> Times {
         let silent = Presence::Silent { is_ephemeral: false };
         indexer.set(id(n), silent, instances(n, Health::Passing), now.mono);
     }
-    indexer.commit(local, now);
+    indexer.commit(&local, now);
 
     let mut update = |sample: usize, presence, health| {
         let n = 2 * sample as u32 + 2;
@@ -83,7 +83,7 @@ fn measure(members: u32) -> Times {
         let _snapshot = indexer.catalog().clone();
         timed(|| {
             indexer.set(id(n), presence, instances(n, health), now.mono);
-            indexer.commit(local, now);
+            indexer.commit(&local, now);
         })
     };
 

@@ -358,6 +358,11 @@ fn passing_key(name: &str, port: u16) -> String {
     format!("{PASSING_PREFIX}{name}/{port}")
 }
 
+/// Returns `true` if one of these roles permits a member to offer a service.
+pub fn may_offer(roles: &BTreeSet<String>, service: &str) -> bool {
+    roles.contains(service) || roles.contains("*")
+}
+
 /// What a member may claim. An open cluster has no roles, so all claims count there.
 struct Authority<'a> {
     roles: &'a BTreeSet<String>,
@@ -366,7 +371,7 @@ struct Authority<'a> {
 
 impl Authority<'_> {
     fn permits_service(&self, name: &str) -> bool {
-        self.is_open || self.roles.contains(name) || self.roles.contains("*")
+        self.is_open || may_offer(self.roles, name)
     }
 
     fn permits_tag(&self, tag: &str) -> bool {
@@ -413,7 +418,7 @@ fn is_link_local(ip: IpAddr) -> bool {
     }
 }
 
-/// One of a member's instances. Only one candidate per member and service is accepted.
+/// One of a member's instances, with what decides whether a lookup prefers it.
 struct Candidate {
     instance: Instance,
     /// Whether the instance's passing key is set, whatever the member's state.
@@ -494,6 +499,18 @@ impl Instance {
         values: impl IntoIterator<Item = (&'a str, &'a [u8])>,
         reader: ServiceReader,
     ) -> Vec<Self> {
+        let mut instances = Self::list_all(member, values, reader);
+        instances.dedup_by(|next, kept| next.service == kept.service);
+        instances
+    }
+
+    /// Like [`Instance::list`], but each instance is followed by the less preferred ones of its
+    /// service.
+    pub(crate) fn list_all<'a>(
+        member: &Member,
+        values: impl IntoIterator<Item = (&'a str, &'a [u8])>,
+        reader: ServiceReader,
+    ) -> Vec<Self> {
         if !member.state.is_live() && member.state != State::Down {
             return Vec::new();
         }
@@ -508,9 +525,7 @@ impl Instance {
             })
             .collect();
 
-        // Keep only the preferred instance of each service.
         candidates.sort_by(|left, right| left.sort_key().cmp(&right.sort_key()));
-        candidates.dedup_by(|next, kept| next.instance.service == kept.instance.service);
         candidates.into_iter().map(|candidate| candidate.instance).collect()
     }
 

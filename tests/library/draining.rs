@@ -157,6 +157,46 @@ fn r38_lossy_host_gets_no_work_until_the_loss_ends() {
     }
 }
 
+/// Returns the number of keys, out of 100, that `member` owns in its own view.
+fn claimed_keys(member: &Client) -> usize {
+    (0..100_u8).filter(|key| member.snapshot().owns([*key])).count()
+}
+
+#[test]
+fn r38_lossy_host_claims_no_keys_until_the_loss_ends_or_its_peers_have_crashed() {
+    for (seed, count) in (1..=8).zip([3, 5].into_iter().cycle()) {
+        let (mut net, members) = cluster(seed, count);
+        let share = claimed_keys(&members[0]);
+
+        net.set_member_loss(0, 0.8);
+        net.run_for(SECOND * 90);
+        for _ in 0..30 {
+            assert_eq!(claimed_keys(&members[0]), 0, "seed {seed}");
+            net.run_for(SECOND);
+        }
+
+        net.set_member_loss(0, 0.0);
+        let is_crash = seed > 4;
+        (1..count).filter(|_| is_crash).for_each(|peer| net.crash(peer));
+        net.run_for(SECOND * if is_crash { 60 } else { 20 });
+        assert_eq!(claimed_keys(&members[0]), if is_crash { 100 } else { share }, "seed {seed}");
+    }
+}
+
+#[test]
+fn r38_healthy_host_does_not_drain_beside_a_lossy_and_a_crashed_peer() {
+    for seed in 1..=6 {
+        let (mut net, members) = cluster(seed, 3);
+        net.set_member_loss(1, 0.7);
+        net.crash(2);
+
+        for _ in 0..60 {
+            net.run_for(SECOND);
+            assert!(!members[0].snapshot().me().is_draining, "seed {seed}");
+        }
+    }
+}
+
 #[test]
 fn r38_lossy_host_drains_although_its_route_has_become_longer() {
     for (delay_ms, lossless_s) in [(10, 0), (40, 0), (20, 40), (40, 40)] {

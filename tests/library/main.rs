@@ -7,11 +7,15 @@ mod current;
 mod diagnosis;
 mod draining;
 mod gossip;
+mod joins;
 mod load;
+mod lookups;
 mod overload;
 mod paths;
 mod promises;
 mod restarts;
+mod roles;
+mod stalls;
 mod values;
 
 /// Creates a simulation for applications that reorders packets, which exposes more races.

@@ -96,7 +96,7 @@ impl Feed {
         let mut served = None;
 
         while let Some(mut catalog) = watch.next().await {
-            while !providers.is_empty() && catalog.completeness() != Completeness::Incomplete {
+            while !providers.is_empty() && catalog.is_partly_complete() {
                 for instance in catalog.all() {
                     providers.remove(&instance.member);
                 }
@@ -206,13 +206,16 @@ impl Snapshots {
         let index_of = |catalog: &Catalog| {
             service.map_or_else(|| catalog.version(), |name| catalog.version_of(name))
         };
+        let is_incomplete = |catalog: &Catalog| {
+            service.map_or_else(|| catalog.completeness(), |name| catalog.completeness_of(name))
+                == Completeness::Incomplete
+        };
 
         let current = index_of(&self.latest());
         if known.is_some_and(|known| known >= current) {
             let mut receiver = self.subscribe();
-            let has_changed = |catalog: &Catalog| {
-                index_of(catalog) != current || catalog.completeness() == Completeness::Incomplete
-            };
+            let has_changed =
+                |catalog: &Catalog| index_of(catalog) != current || is_incomplete(catalog);
             let limit = if known == Some(current) { WAIT_MAX } else { WAIT_FOREIGN };
             let wait = wait.unwrap_or(WAIT_DEFAULT).min(limit);
 
@@ -225,11 +228,11 @@ impl Snapshots {
 
         let catalog = self.latest();
         // Clients keep their routes after an error, but drop them after an empty list.
-        if catalog.completeness() == Completeness::Incomplete {
+        if is_incomplete(&catalog) {
             self.count_lookup(Interface::Http, Answer::Unavailable);
             return Err(ApiError::unavailable(format!(
                 "{}, so instances may be missing: retry, and keep using the last result",
-                catalog.completeness()
+                Completeness::Incomplete
             )));
         }
 

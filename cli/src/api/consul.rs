@@ -372,9 +372,7 @@ async fn leader(agent: Agent, lookup: Lookup) -> Result<Response, ApiError> {
 
 async fn services(lookup: Lookup) -> Result<Response, ApiError> {
     let body = |catalog: &Catalog, _| {
-        let tags = |name| catalog.instances(name).flat_map(|instance| &instance.tags).collect();
-        let services: BTreeMap<_, BTreeSet<_>> =
-            catalog.names().map(|name| (name, tags(name))).collect();
+        let services = BTreeMap::from_iter(catalog.names().map(|name| (name, catalog.tags(name))));
         Json(services).into_response()
     };
     lookup.respond(None, body).await

@@ -348,7 +348,7 @@ fn find(
         _ => return Err(Rcode::NXDOMAIN),
     };
 
-    if catalog.completeness() == Completeness::Incomplete {
+    if catalog.completeness_of(service) == Completeness::Incomplete {
         return Err(Rcode::SERVFAIL);
     }
 

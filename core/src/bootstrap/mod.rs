@@ -218,6 +218,13 @@ impl Bootstrap {
         self.contacts.discard_syncs();
     }
 
+    /// Repeats the syncs of a join, because records that they brought were wrongly rejected.
+    pub(crate) fn sync_again(&mut self, now: Mono) {
+        self.contacts.discard_syncs();
+        self.first_synced = self.first_synced.and(Some(now));
+        self.wake(now);
+    }
+
     /// Completes a rejoin that has lasted for `elapsed`, if the view is up to date. Returns `true`
     /// in that case.
     ///

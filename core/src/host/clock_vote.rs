@@ -175,6 +175,15 @@ impl ClockVote {
         self.error_ms.is_some()
     }
 
+    /// Returns the time by which a vote has found the local clock to be ahead.
+    pub(crate) fn lead(&self) -> Duration {
+        Duration::from_millis(self.error_ms.unwrap_or(0).min(0).unsigned_abs())
+    }
+
+    pub(crate) fn is_open(&self) -> bool {
+        self.until.is_some()
+    }
+
     /// Handles a peer whose clock disagrees with the local clock. Returns `true` if the caller must
     /// start a vote.
     fn on_difference(&mut self, now: Mono) -> bool {

@@ -77,10 +77,16 @@ pub(crate) struct Validator<'a> {
     trust: &'a mut Trust,
     notes: &'a mut NoteLimiter,
     counts: &'a mut AccusationCounts,
+    latest_expiry: &'a mut Option<Wall>,
     now: Now,
 }
 
 impl Validator<'_> {
+    /// Remembers that a record was rejected which was valid until `end`.
+    fn on_expired(&mut self, end: Wall) {
+        *self.latest_expiry = Some(end).max(*self.latest_expiry);
+    }
+
     // ---- certificates ----
 
     /// Validates the certificate of a new link, which TLS has already checked. On failure, returns
@@ -144,6 +150,7 @@ impl Validator<'_> {
         }
 
         if is_expired {
+            self.on_expired(certificate.not_after);
             return Err(Rejection::Unacceptable("the certificate has expired"));
         }
         if linked.is_none() && !self.trust.verify_certificate(&certificate) {
@@ -250,6 +257,7 @@ impl Validator<'_> {
         is_from_neighbour: bool,
     ) -> Result<NewNote, Rejection> {
         if self.members.is_lease_expired(&note, self.now.wall) {
+            self.on_expired(note.issued() + self.members.params().lease);
             return Err(Rejection::Unacceptable("the note's lease has expired by the local clock"));
         }
 

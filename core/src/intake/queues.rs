@@ -5,7 +5,7 @@ use super::{
     trust::Trust,
 };
 use crate::{
-    MemberId, Mono, Now,
+    MemberId, Mono, Now, Wall,
     api::{action::Notification, counters::AccusationCounts, input::Refused},
     limits::RECORD_MAX,
     links::Links,
@@ -26,6 +26,7 @@ pub(crate) struct Intake {
     notes: NoteLimiter,
     floods: NoteFloods,
     accusations: AccusationCounts,
+    latest_expiry: Option<Wall>,
 }
 
 impl Intake {
@@ -48,6 +49,15 @@ impl Intake {
         self.accusations
     }
 
+    /// Returns the latest end of any note or certificate that was rejected because it had expired.
+    pub(crate) fn latest_expiry(&self) -> Option<Wall> {
+        self.latest_expiry
+    }
+
+    pub(crate) fn forget_expiries(&mut self) {
+        self.latest_expiry = None;
+    }
+
     /// Returns a validator that checks records against the view, and defers the notes that exceed
     /// their rate.
     pub(crate) fn validator<'a>(
@@ -63,6 +73,7 @@ impl Intake {
             trust,
             notes: &mut self.notes,
             counts: &mut self.accusations,
+            latest_expiry: &mut self.latest_expiry,
             now,
         }
     }

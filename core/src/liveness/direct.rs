@@ -4,7 +4,7 @@
 use super::{
     Context,
     packet::{ANY_GENERATION, Answer},
-    route::{Route, SentProbe, direct_routes, single_route},
+    route::{Route, SentProbe, addr_of, direct_routes, single_route},
 };
 use crate::{MemberId, Mono, intake::trust::Trust, limits::PATH_DELAY_MAX, params::Params};
 use alloc::{collections::BTreeMap, vec::Vec};
@@ -32,9 +32,11 @@ impl DirectProbes {
         self.send_on(member, routes, ctx);
     }
 
-    /// Sends a single probe to a member, preferably over its link.
+    /// Sends a single probe to a member, preferably to an address. Under heavy loss, its link may have
+    /// died unnoticed.
     pub(crate) fn send_one(&mut self, member: MemberId, ctx: &mut Context<'_>) {
-        self.send_on(member, single_route(&member, ctx), ctx);
+        let route = addr_of(&member, ctx).map(Route::Addr).or_else(|| single_route(&member, ctx));
+        self.send_on(member, route, ctx);
     }
 
     fn send_on(

@@ -342,12 +342,12 @@ impl Liveness {
         self.not_live().iter().filter(is_present)
     }
 
-    /// Returns `true` if any member has neither passed nor failed its first check, and is not
+    /// Returns the members that have neither passed nor failed their first check, and are not
     /// skippable. Such a member may only be pausing.
-    pub(crate) fn has_unchecked(&self, members: &Membership) -> bool {
+    pub(crate) fn unchecked(&self, members: &Membership) -> impl Iterator<Item = &MemberId> {
         let is_unchecked = |id: &&_| matches!(self.verdict(id), Some((Verdict::Remembered, _)));
-        let unchecked = self.not_live().iter().filter(is_unchecked);
-        unchecked.filter_map(|id| members.ix(id)).any(|ix| !members.is_skippable(ix))
+        let is_expected = |id: &&_| members.ix(id).is_some_and(|ix| !members.is_skippable(ix));
+        self.not_live().iter().filter(is_unchecked).filter(is_expected)
     }
 
     /// Starts to tell the application about other members. Returns the notifications that describe

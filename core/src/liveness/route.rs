@@ -66,7 +66,11 @@ pub(crate) fn path_to(member: &MemberId, ctx: &mut Context<'_>) -> Option<Path> 
     if ctx.out.is_connected(member) {
         return Some(Path::Link(*member));
     }
+    addr_of(member, ctx).map(|addr| Path::Addr(addr, None))
+}
 
+/// Returns the address that [`path_to`] would choose for a member without a link.
+pub(super) fn addr_of(member: &MemberId, ctx: &mut Context<'_>) -> Option<SocketAddr> {
     let own = own_addrs(&ctx.me, ctx.members);
     let is_usable = |addr: &SocketAddr| own.iter().any(|own| own.is_ipv4() == addr.is_ipv4());
     let mut addrs = ctx.members.by_id(member)?.note.addrs();
@@ -75,7 +79,7 @@ pub(crate) fn path_to(member: &MemberId, ctx: &mut Context<'_>) -> Option<Path> 
     }
 
     let addr = ctx.rng.choose(&addrs)?;
-    ctx.has_packets.then_some(Path::Addr(*addr, None))
+    ctx.has_packets.then_some(*addr)
 }
 
 /// Returns the route of [`path_to`].

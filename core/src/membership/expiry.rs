@@ -14,22 +14,36 @@ impl Membership {
     /// are accepted; otherwise the owner could use the date to choose which members reject the note
     /// (R2).
     pub(crate) fn is_lease_expired(&self, note: &Note, wall: Wall) -> bool {
-        let is_expired = self.lease_end(note) < wall;
+        let is_expired = self.lease_end(note, wall) < wall;
         if is_expired {
             mark!(R20OutOfLease);
         }
         is_expired
     }
 
-    /// Returns the wall-clock time at which a note's lease expires.
-    fn lease_end(&self, note: &Note) -> Wall {
-        note.issued() + self.params().lease
+    /// Returns the time at which a note's lease expires on the local clock, which shows `wall`. A wrong
+    /// [lead](Self::clock_lead) keeps a note for at most one lease from now.
+    fn lease_end(&self, note: &Note, wall: Wall) -> Wall {
+        let end = note.issued() + self.params().lease;
+        (end + self.clock_lead).min(end.max(wall + self.params().lease))
+    }
+
+    /// Returns the time by which the local clock is taken to be ahead. It prolongs leases, but not
+    /// certificates, which peers must not be able to revive.
+    pub(crate) fn clock_lead(&self) -> Duration {
+        self.clock_lead
+    }
+
+    pub(crate) fn set_clock_lead(&mut self, lead: Duration) {
+        self.clock_lead = lead;
     }
 
     /// Returns the time at which a member expires (R20). The wall clock is read on arrival, and the
     /// monotonic clock is used until that time.
     pub(super) fn expiry(&self, certificate: &Certificate, note: &Note, now: Now) -> Mono {
-        let end = self.lease_end(note).min(certificate.not_after + self.params().max_clock_skew);
+        let end = self
+            .lease_end(note, now.wall)
+            .min(certificate.not_after + self.params().max_clock_skew);
         let by_wall_clock = now.mono + end.since(now.wall);
 
         // A later record ends no sooner than the stored one. If it seems to, the wall clock has

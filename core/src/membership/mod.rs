@@ -65,6 +65,7 @@ use paths::{Paths, Response};
 pub(crate) struct Membership {
     timing: Timing,
     paths: Paths,
+    clock_lead: Duration,
     records: Records,
     accusations: Accusations,
     tree: RecordTree,
@@ -87,6 +88,7 @@ impl Membership {
         Self {
             timing: Timing::new(cluster),
             paths: Paths::default(),
+            clock_lead: Duration::ZERO,
             records: Records::new(cluster),
             accusations,
             tree: RecordTree::default(),

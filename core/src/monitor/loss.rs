@@ -7,7 +7,7 @@
 //! Without loss, one score rises to the limit, and that single good path is a veto.
 //!
 //! ```text
-//!  healthy ── 10 of 20 pings lost ───► checking ── all paths bad ─► lossy
+//!  healthy ── many pings are lost ───► checking ── all paths bad ─► lossy
 //!     ▲──────────── one good path ────────┘                           │
 //!     ▲────────────── a score of 14 on one path ──────────────────────┘
 //! ```
@@ -30,15 +30,18 @@ const CHECK_MISSES: u32 = RecentPings::LEN / 2;
 /// as good once in 6,000 checks. One with the tolerated loss of 20 % in each direction fails once
 /// in a hundred.
 const SCORE_MAX: i32 = 8;
-/// Number of rounds after which a check ends without a verdict, so that no peer can keep it open.
-/// At 80 % loss, all of 35 paths are bad after about 30 rounds.
-const CHECK_ROUNDS_MAX: u32 = 64;
 /// Number of probes after which a check ends if most of them were answered, because some path must
 /// then be good.
 const EARLY_VETO_PROBES: u32 = 16;
+/// Number of consecutive rounds without loss after which a check ends, because the lost probes were
+/// due to an outage.
+const FULL_ROUNDS_VETO: u32 = 3;
 /// The most by which a longer route can explain a delay that accompanies heavy loss. A queue of
 /// 100 ms therefore never passes for a lossy host.
 const ROUTE_CHANGE_MAX: Duration = Duration::from_millis(90);
+/// Number of paths up to which skippable members make up for too few monitored ones. More would only
+/// add probes after a mass crash.
+pub(super) const PATHS_MIN: usize = 8;
 /// Number of further paths that a lossy member tries in each round.
 const RECOVERY_PATHS: usize = 2;
 /// A member does not drain itself if one live member in this many is already draining.
@@ -46,18 +49,24 @@ const DRAINING_SHARE: usize = 10;
 /// Number of rounds during which a lossy member yields to others that have begun to drain at the
 /// same time.
 const RACE_ROUNDS: u32 = 64;
+/// Number of consecutive unanswered probes after which a member counts as cut off or alone, rather
+/// than lossy. At 80 % loss, that many are lost once in 30,000 times.
+const SILENT_PROBES_MAX: usize = 256;
 
 /// The judgement of the local host's paths.
 #[derive(Debug, Default)]
 pub(crate) struct LossDetector {
     /// The latest pings to all monitored members together.
     pings: RecentPings,
+    are_all_silent: bool,
     state: State,
     /// The members whose probe of the current round is unanswered, and their scores before it.
     probed: BTreeMap<MemberId, Probed>,
     /// The probes of the current round that have not been sent yet, and when each is due.
     unsent: VecDeque<(Mono, MemberId)>,
     next_round: Mono,
+    /// Number of probes since the last answer.
+    silent_probes: usize,
 }
 
 #[derive(Debug, Default)]
@@ -72,10 +81,11 @@ enum State {
 /// The probes of one check.
 #[derive(Debug, Default)]
 struct Tally {
-    rounds: u32,
     sent: u32,
     prompt: u32,
     delayed: u32,
+    /// Number of the latest rounds in which all paths that have ever answered did so.
+    full_rounds: u32,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -83,11 +93,20 @@ struct Probed {
     /// The answers minus the losses.
     score: i32,
     is_answered: bool,
+    /// Whether any round was answered. A silent member may have crashed, which says nothing about
+    /// the local host.
+    is_heard: bool,
 }
 
 impl Probed {
     fn end_round(&mut self) {
-        self.score += if core::mem::take(&mut self.is_answered) { 1 } else { -1 };
+        // Silence counts only up to the limit, so that a path is not bad when it returns.
+        if !self.is_heard {
+            self.score = self.score.max(-SCORE_MAX);
+        }
+        self.is_heard |= self.is_answered;
+        let step = if core::mem::take(&mut self.is_answered) { 1 } else { -1 };
+        self.score = self.score.saturating_add(step);
     }
 }
 
@@ -119,6 +138,11 @@ impl LossDetector {
         self.pings.add(is_missed);
     }
 
+    /// Starts a check, because no monitored member responds. Heavy loss leaves too few pings to count.
+    pub(crate) fn on_all_silent(&mut self) {
+        self.are_all_silent = true;
+    }
+
     pub(crate) fn is_lossy(&self) -> bool {
         matches!(self.state, State::Lossy(_))
     }
@@ -129,7 +153,8 @@ impl LossDetector {
     }
 
     pub(crate) fn next_round(&self) -> Option<Mono> {
-        let is_idle = matches!(self.state, State::Healthy) && self.pings.missed() < CHECK_MISSES;
+        let has_cause = self.are_all_silent || self.pings.missed() >= CHECK_MISSES;
+        let is_idle = matches!(self.state, State::Healthy) && !has_cause;
         (!is_idle).then_some(self.next_round)
     }
 
@@ -137,6 +162,7 @@ impl LossDetector {
     pub(crate) fn on_answer(&mut self, from: &MemberId, is_prompt: bool) {
         let Some(probed) = self.probed.get_mut(from) else { return };
         probed.is_answered = true;
+        self.silent_probes = 0;
 
         if let State::Checking(tally) = &mut self.state {
             *if is_prompt { &mut tally.prompt } else { &mut tally.delayed } += 1;
@@ -167,7 +193,11 @@ impl LossDetector {
         let may_drain =
             params.slowdown == 1 && monitored.len() > 1 && drained.total < drained.limit();
 
+        // Silence must also end the state if no member is left to probe.
+        self.silent_probes += self.probed.len().max(RECOVERY_PATHS);
+
         match &mut self.state {
+            _ if self.silent_probes > SILENT_PROBES_MAX => self.reset(),
             State::Healthy | State::Checking(_) if !may_drain => self.reset(),
             State::Healthy => {
                 self.state = State::Checking(Tally::default());
@@ -191,7 +221,11 @@ impl LossDetector {
 
     fn score_check(&mut self) {
         let State::Checking(tally) = &mut self.state else { return };
-        tally.rounds += 1;
+
+        let is_full = self.probed.values().any(|probed| probed.is_answered)
+            && self.probed.values().all(|probed| probed.is_answered || !probed.is_heard);
+        tally.full_rounds = if is_full { tally.full_rounds + 1 } else { 0 };
+
         for probed in self.probed.values_mut() {
             probed.end_round();
             tally.sent = tally.sent.saturating_add(1);
@@ -199,13 +233,15 @@ impl LossDetector {
 
         let answered = tally.prompt.saturating_add(tally.delayed);
         let is_vetoed = self.probed.values().any(|probed| probed.score >= SCORE_MAX)
+            || tally.full_rounds >= FULL_ROUNDS_VETO
             || (tally.sent >= EARLY_VETO_PROBES && answered > tally.sent / 2);
-        let are_all_bad = self.probed.values().all(|probed| probed.score <= -SCORE_MAX);
+        let is_decided = self.probed.values().all(|probed| probed.score <= -SCORE_MAX)
+            && self.probed.values().filter(|probed| probed.is_heard).count() > 1;
 
-        if !is_vetoed && are_all_bad && tally.prompt > tally.delayed {
+        if !is_vetoed && is_decided && tally.prompt > tally.delayed {
             self.state = State::Lossy(0);
             self.probed.clear();
-        } else if is_vetoed || are_all_bad || tally.rounds >= CHECK_ROUNDS_MAX {
+        } else if is_vetoed || is_decided {
             self.reset();
         }
     }

@@ -82,6 +82,23 @@ impl Protocol {
             mark!(R20Renew);
             self.local.note_mut().renew(now);
         }
+        self.follow_clock_lead(now);
+    }
+
+    /// Lets leases allow for a local clock that is ahead, which would hide the members with older
+    /// notes. Only a vote during the join can raise that allowance, because a later one could be won
+    /// by attackers that keep trying.
+    fn follow_clock_lead(&mut self, now: Mono) {
+        let (lead, allowed) = (self.host.clock().lead(), self.membership.clock_lead());
+
+        if lead <= allowed {
+            self.membership.set_clock_lead(lead);
+        } else if allowed.is_zero() && self.bootstrap.is_syncing() {
+            self.membership.set_clock_lead(lead);
+            self.intake.forget_expiries();
+            self.dissemination.reconciler_mut().sync_mut().discard_results();
+            self.bootstrap.sync_again(now);
+        }
     }
 
     fn clock_vote(&mut self) -> (&mut ClockVote, Voters<'_>) {

@@ -25,7 +25,7 @@ impl Protocol {
 
         if self.monitor.loss().next_round().is_some_and(|at| at <= now) {
             let drained = self.count_drained();
-            self.monitor.end_loss_round(drained, self.membership.params(), &mut self.rng, now);
+            self.monitor.end_loss_round(drained, &self.membership, &mut self.rng, now);
             self.set_draining(DrainReason::Lossy, self.monitor.loss().is_lossy(), now);
         }
 

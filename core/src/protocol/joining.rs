@@ -47,14 +47,17 @@ impl Protocol {
     /// Advances the join. Returns the time of the next poll.
     fn join(&mut self, now: Mono) -> Option<Mono> {
         self.sync_with_contacts(now);
+
+        // Records that seem expired may be valid, if the vote finds the local clock ahead (R20).
+        let awaits_vote = self.host.clock().is_open() && self.intake.latest_expiry().is_some();
         let (bootstrap, exchange, _) = self.joining();
-        if bootstrap.poll_sync(&exchange, now) {
+        if !awaits_vote && bootstrap.poll_sync(&exchange, now) {
             self.begin_probing(now);
         }
 
         if let Phase::Probing { .. } = self.bootstrap.phase() {
             self.review_members();
-            if self.awaits_answer_from_contact() {
+            if self.awaits_late_answer() {
                 self.bootstrap.extend_probing(self.membership.params(), now);
             }
         }
@@ -96,11 +99,13 @@ impl Protocol {
         self.bootstrap.begin_probing(self.liveness.backlog_ends(now), self.membership.params());
     }
 
-    /// Returns `true` if a contact that has supplied its view has not answered a probe yet. That
-    /// answer is late rather than lost, and so may be those of the other members.
-    fn awaits_answer_from_contact(&self) -> bool {
-        let mut awaited = self.liveness.awaited(&self.membership);
-        awaited.any(|id| self.links.contains(id) && self.bootstrap.is_synced(id))
+    /// Returns `true` if a member has not answered a probe yet, although it has supplied its view, or
+    /// nobody accuses it. Its answer is then more likely late than lost.
+    fn awaits_late_answer(&self) -> bool {
+        let members = &self.membership;
+        let is_unaccused = |id| members.ix(id).is_some_and(|ix| members.suspicion(ix).is_none());
+        let is_contact = |id| self.links.contains(id) && self.bootstrap.is_synced(id);
+        self.liveness.awaited(members).any(|id| is_contact(id) || is_unaccused(id))
     }
 
     fn on_joined(&mut self, now: Mono) {

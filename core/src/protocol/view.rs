@@ -299,6 +299,21 @@ impl View<'_> {
         self.0.values.is_complete() || (self.joined() && self.live() <= 1)
     }
 
+    /// Returns the members for which [`View::has_all_values`] still waits, or `None` if the wait has
+    /// not begun or is over.
+    #[doc(hidden)]
+    pub fn awaited_values(&self) -> Option<impl Iterator<Item = &MemberId>> {
+        Some(self.0.values.missing()?.chain(self.0.liveness.unchecked(&self.0.membership)))
+    }
+
+    /// Returns `true` if members are missing from the view only because the local clock is ahead,
+    /// so that their certificates seem to have expired (R20).
+    pub fn lacks_members(&self) -> bool {
+        let lead = self.0.membership.clock_lead();
+        !lead.is_zero()
+            && self.0.intake.latest_expiry().is_some_and(|end| end + lead > self.0.now.wall)
+    }
+
     /// Returns the time until the budget allows the local member to publish its pending value
     /// changes (R29), or zero if nothing is delayed.
     #[doc(hidden)]

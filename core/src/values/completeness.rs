@@ -22,6 +22,11 @@ impl Completeness {
         self.is_complete
     }
 
+    /// Returns the owners whose sets are missing, or `None` before the wait has begun.
+    pub(super) fn missing(&self) -> Option<impl Iterator<Item = &MemberId>> {
+        self.since.map(|_| self.missing.keys())
+    }
+
     pub(super) fn deadline(&self, timeout: Duration) -> Option<Mono> {
         self.since.map(|since| since + timeout)
     }

@@ -809,7 +809,7 @@ impl Values {
 
         // A member that is alone has no evidence of what others have published.
         if !self.is_complete() && liveness.has_live_peers(members) {
-            let may_grow = || liveness.has_unchecked(members);
+            let may_grow = || liveness.unchecked(members).next().is_some();
             self.completeness.poll(may_grow, timeout, now);
         }
 
@@ -818,6 +818,12 @@ impl Values {
                 out.notify(Notification::ValuesMissing { member });
             }
         }
+    }
+
+    /// Returns the owners whose sets keep this member from being complete, or `None` before it has
+    /// begun to wait for them.
+    pub(crate) fn missing(&self) -> Option<impl Iterator<Item = &MemberId>> {
+        self.completeness.missing()
     }
 
     /// Reports an overdue set whose owner has just been reported up. It was not reported while the

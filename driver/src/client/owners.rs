@@ -20,12 +20,13 @@ impl Snapshot {
     /// without communicating. A member that is [draining](Member::is_draining) owns no keys, unless
     /// all members are draining. If only some members serve the keys, use [`Snapshot::among`].
     ///
-    /// Returns `None` if the local member is not [ready](Self::is_ready), or if there is no member.
+    /// Returns `None` if the local member is not [ready](Self::is_ready), if there is no member, or if
+    /// the local member [loses most packets](crate::Problem::SelfDrained) and sees no peer.
     ///
     /// **Ownership is not a lock.** During a partition, each side has its own owner. Views also
     /// differ briefly while a member joins or leaves, so a request can reach a member that does not
     /// own the key. If that matters, check [`Snapshot::owns`] in the handler, and let the caller
-    /// retry. The tutorial shows how.
+    /// retry. The tutorial shows how, and what to do after a [stall](Snapshot::stalls).
     pub fn owner(&self, key: impl AsRef<[u8]>) -> Option<&Member> {
         let key = hash(key.as_ref());
         self.candidates().max_by_key(|member| rank(key, member))
@@ -51,7 +52,9 @@ impl Snapshot {
     fn candidates(&self) -> impl Iterator<Item = &Member> {
         // A member that is not ready may see only itself, and would therefore own every key.
         let is_ready = self.is_ready();
-        let are_all_draining = self.members().all(|member| member.is_draining);
+
+        // So may one that loses most packets, while the others have taken over its keys.
+        let are_all_draining = !self.is_lossy() && self.members().all(|member| member.is_draining);
 
         self.members().filter(move |member| is_ready && (are_all_draining || !member.is_draining))
     }

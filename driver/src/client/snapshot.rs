@@ -82,6 +82,8 @@ impl Snapshot {
             me: Arc::new(me.clone()),
             live: Vec::new(),
             readiness: Some(Readiness::Ready),
+            is_lossy: false,
+            stalls: 0,
         };
         others.into_iter().chain([me]).for_each(|member| roster.set(member));
         Self { roster: Arc::new(roster), previous: None }
@@ -99,6 +101,17 @@ impl Snapshot {
     /// Fails if the member has stopped.
     pub fn readiness(&self) -> Result<Readiness, Stopped> {
         self.roster.readiness.ok_or(Stopped)
+    }
+
+    /// Returns how often the local member has been stalled for longer than the cluster's patience, as
+    /// by a paused machine. A stall of more than three quarters of the patience can count too.
+    ///
+    /// The others may have taken the member for dead meanwhile, and **its keys have then had another
+    /// owner,** although no snapshot has shown that. If this number has risen, distrust what you store
+    /// for those keys. It rises before any handler receives what has arrived since the stall, and
+    /// wakes every [`Watch`]. Only the local clock moves it, so no peer can.
+    pub fn stalls(&self) -> u64 {
+        self.roster.stalls
     }
 
     /// Returns the local member, whether or not it is live.
@@ -193,6 +206,10 @@ impl Snapshot {
         let mut roster = Roster::clone(&self.roster);
         change(&mut roster);
         Self { roster: Arc::new(roster), previous: None }
+    }
+
+    pub(super) fn is_lossy(&self) -> bool {
+        self.roster.is_lossy
     }
 
     fn is_peer(&self, member: &Member) -> bool {

@@ -362,6 +362,7 @@ impl<R: Runtime> Driver<R> {
     /// Completes operations and conditions, whose effects their callers then find in the roster.
     fn wake_callers(&mut self, now: Now) {
         let view = self.node.view();
+        self.roster.set_stalls(self.node.stalls());
         self.roster.update(&view, (!self.completions.is_empty()).then(|| view.me()));
 
         for complete in self.completions.drain(..) {
@@ -501,6 +502,8 @@ impl<R: Runtime> Driver<R> {
             None => self.node.resolve(ProblemKind::SendFailed),
         }
         self.check_runtime(now);
+        // Handlers must see a stall that precedes their requests.
+        self.roster.set_stalls(self.node.stalls());
 
         let cluster = self.node.view().root().params;
         for count in 1..=OUTPUTS_PER_TURN {

@@ -21,15 +21,20 @@ pub(crate) struct Roster {
     pub(crate) live: Vec<Arc<Member>>,
     /// `None` once the member has stopped.
     pub(crate) readiness: Option<Readiness>,
+    /// Whether the local member loses most packets, so that its peers may only seem to be down.
+    pub(crate) is_lossy: bool,
+    pub(crate) stalls: u64,
 }
 
 impl Roster {
-    fn of(view: &View<'_>) -> Self {
+    fn of(view: &View<'_>, stalls: u64) -> Self {
         let live = view.live_members().filter_map(|id| view.member(&id));
         Self {
             me: Arc::new(Member::in_view(view.me(), view, State::Expired)),
             live: live.map(|member| Arc::new(Member::new(member))).collect(),
             readiness: Some(view.readiness()),
+            is_lossy: view.is_lossy(),
+            stalls,
         }
     }
 
@@ -84,7 +89,7 @@ impl Shared {
 
 impl SharedRoster {
     pub(crate) fn new(view: &View<'_>) -> Self {
-        let shared = Shared { latest: Arc::new(Roster::of(view)), watchers: Vec::new() };
+        let shared = Shared { latest: Arc::new(Roster::of(view, 0)), watchers: Vec::new() };
         Self(Arc::new(Mutex::new(shared)))
     }
 
@@ -107,11 +112,20 @@ impl SharedRoster {
         let changed = changed.map(|id| Member::in_view(id, view, State::Expired));
         let mut shared = lock(&self.0);
 
-        if shared.latest.readiness != Some(view.readiness()) {
-            shared.latest = Arc::new(Roster::of(view));
+        let Roster { readiness, is_lossy, stalls, .. } = *shared.latest;
+        if readiness != Some(view.readiness()) || is_lossy != view.is_lossy() {
+            shared.latest = Arc::new(Roster::of(view, stalls));
             shared.notify();
         } else if let Some(member) = changed.filter(|member| !shared.latest.has(member)) {
             Arc::make_mut(&mut shared.latest).set(member);
+            shared.notify();
+        }
+    }
+
+    pub(super) fn set_stalls(&self, stalls: u64) {
+        let mut shared = lock(&self.0);
+        if shared.latest.stalls != stalls {
+            Arc::make_mut(&mut shared.latest).stalls = stalls;
             shared.notify();
         }
     }
@@ -120,7 +134,8 @@ impl SharedRoster {
     pub(super) fn end(&self) {
         let mut shared = lock(&self.0);
         let me = shared.latest.me.clone();
-        shared.latest = Arc::new(Roster { me, live: Vec::new(), readiness: None });
+        shared.latest =
+            Arc::new(Roster { me, live: Vec::new(), readiness: None, ..*shared.latest });
         shared.notify();
     }
 }

@@ -1,12 +1,12 @@
 //! Snapshots of all services, and their incremental maintenance.
 
 use super::timers::Timers;
-use crate::service::{Health, Instance};
+use crate::service::{Health, Instance, may_offer};
 use ifrit_core::{MemberId, Mono, Now};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     sync::Arc,
     time::Duration,
 };
@@ -29,9 +29,10 @@ const EXPIRY_RETENTION: Duration = Duration::from_secs(3600);
 pub enum Completeness {
     /// Any instance may be missing from the catalog.
     ///
-    /// The member is not [ready](crate::Snapshot::is_ready), or does not have [all
-    /// values](crate::values::Values::complete) yet, or [most peers have
-    /// expired](Catalog::is_mass_expiry).
+    /// The member is not [ready](crate::Snapshot::is_ready), or still [waits for the
+    /// values](crate::values::Values::complete) of a member that may offer instances. Or [most peers
+    /// have expired](Catalog::is_mass_expiry), or its clock is so far ahead that it rejects some
+    /// members' certificates.
     #[default]
     Incomplete,
     /// This member may be isolated from the cluster, so peers that appear to be down may be
@@ -68,7 +69,9 @@ impl fmt::Display for Completeness {
 #[derive(Clone, Debug, Default)]
 pub struct Catalog {
     services: Arc<BTreeMap<String, Arc<Entry>>>,
-    completeness: Completeness,
+    /// See [`Local::awaited_roles`].
+    awaited_roles: Option<Arc<BTreeSet<String>>>,
+    is_cut_off: bool,
     is_mass_expiry: bool,
     version: u64,
     /// The version at which a service last lost its last instance.
@@ -80,17 +83,52 @@ pub struct Catalog {
 #[derive(Debug)]
 struct Entry {
     version: u64,
+    /// Sorted by member, and then by preference.
     instances: Vec<Arc<Instance>>,
     /// The instances that are returned only if no other passes, as they then appear: those of
     /// draining members and, while this member is cut off, those that last passed.
-    fallbacks: BTreeMap<MemberId, Instance>,
+    fallbacks: BTreeMap<InstanceId, Instance>,
+}
+
+type InstanceId = (MemberId, SocketAddr);
+
+fn id_of(instance: &Instance) -> InstanceId {
+    (instance.member, instance.addr())
 }
 
 impl Catalog {
     /// Returns how far this snapshot can be trusted. Check it before you act on the absence of an
     /// instance.
     pub fn completeness(&self) -> Completeness {
-        self.completeness
+        self.completeness_if(BTreeSet::is_empty)
+    }
+
+    /// Like [`Catalog::completeness`], but for one service. It does not wait for the values of members
+    /// that lack the role to offer that service.
+    pub fn completeness_of(&self, name: &str) -> Completeness {
+        self.completeness_if(|roles| !may_offer(roles, name))
+    }
+
+    /// Returns `true` if the catalog is complete for any service that awaits no member's values.
+    #[doc(hidden)]
+    pub fn is_partly_complete(&self) -> bool {
+        self.completeness_if(|_| true) != Completeness::Incomplete
+    }
+
+    /// Returns `true` if a lookup can have another result in `other`.
+    pub(super) fn differs_from(&self, other: &Self) -> bool {
+        let key = |it: &Self| (it.version, it.completeness(), it.is_partly_complete());
+        key(self) != key(other) || self.awaited_roles != other.awaited_roles
+    }
+
+    fn completeness_if(&self, can_do_without: impl Fn(&BTreeSet<String>) -> bool) -> Completeness {
+        if self.is_mass_expiry || !self.awaited_roles.as_deref().is_some_and(can_do_without) {
+            Completeness::Incomplete
+        } else if self.is_cut_off {
+            Completeness::CutOff
+        } else {
+            Completeness::Complete
+        }
     }
 
     /// Returns `true` if the catalog is incomplete because most peers have expired together. An
@@ -109,16 +147,19 @@ impl Catalog {
 
     /// Returns the instances of a service, of any health, sorted by member id. An instance that is
     /// down is omitted if another member has taken over its address.
+    ///
+    /// Of a member's several instances, only the newest that passes is returned, so that no member
+    /// can attract more than its share of the traffic.
     pub fn instances(&self, name: &str) -> impl Iterator<Item = &Instance> + use<'_> {
         self.select(name, |_| true)
     }
 
     /// Like [`Catalog::instances`], but returns only those that match `filter`.
     ///
-    /// Prefer this method to filtering the result of `instances`, for example by tag. If no
-    /// *matching* instance passes, it falls back to the instances of draining members, and to those
-    /// that last passed while this member is [cut off](Completeness::CutOff). With a later filter,
-    /// a passing instance that does not match would prevent that fallback.
+    /// Use this method instead of filtering the result of `instances`, for example by tag. It chooses
+    /// among a member's *matching* instances. If none passes anywhere, it falls back to the instances
+    /// of draining members, and to those that last passed while this member is
+    /// [cut off](Completeness::CutOff).
     pub fn select<F: Fn(&Instance) -> bool>(
         &self,
         name: &str,
@@ -133,10 +174,18 @@ impl Catalog {
             .map(|entry| &entry.fallbacks)
             .filter(|fallbacks| !fallbacks.is_empty() && !has_passing_match());
 
+        let mut previous = None;
         let matching = instances.filter(move |instance| filter(instance));
-        matching.map(move |instance| {
-            fallback.and_then(|fallbacks| fallbacks.get(&instance.member)).unwrap_or(instance)
+        let preferred = matching.filter(move |it| previous.replace(it.member) != Some(it.member));
+        preferred.map(move |instance| {
+            fallback.and_then(|fallbacks| fallbacks.get(&id_of(instance))).unwrap_or(instance)
         })
+    }
+
+    /// Returns the tags by which an instance of a service can be [selected](Catalog::select).
+    pub fn tags(&self, name: &str) -> BTreeSet<&str> {
+        let instances = self.services.get(name).into_iter().flat_map(|entry| &entry.instances);
+        instances.flat_map(|instance| &instance.tags).map(String::as_str).collect()
     }
 
     /// Returns the instances of a service that should receive traffic.
@@ -196,7 +245,7 @@ pub(super) struct Indexer {
     /// The names of each member's services.
     offered: BTreeMap<MemberId, Vec<String>>,
     /// The instances of each service, with the health that their members last signed.
-    claims: BTreeMap<String, BTreeMap<MemberId, Arc<Instance>>>,
+    claims: BTreeMap<String, BTreeMap<MemberId, Vec<Arc<Instance>>>>,
     /// The services whose entries must be rebuilt.
     changed: BTreeSet<String>,
     live: BTreeSet<MemberId>,
@@ -284,9 +333,11 @@ impl Expiries {
 }
 
 /// The facts about the local member on which the catalog depends.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Local {
-    pub(super) has_complete_view: bool,
+    /// The roles of the members whose values have yet to arrive, or `None` if any instance may be
+    /// missing.
+    pub(super) awaited_roles: Option<Arc<BTreeSet<String>>>,
     pub(super) has_link: bool,
     pub(super) ip: Option<IpAddr>,
     /// The sequence number of the latest revocation list.
@@ -371,7 +422,8 @@ impl Indexer {
 
         // Most events of a live member, such as an accusation, change none of its instances.
         let names = self.offered.get(&id).into_iter().flatten();
-        let known = names.filter_map(|name| self.claims.get(name)?.get(&id)).map(Arc::as_ref);
+        let known = names.filter_map(|name| self.claims.get(name)?.get(&id));
+        let known = known.flatten().map(Arc::as_ref);
         if was_live && is_live_peer && known.eq(&instances) {
             return;
         }
@@ -380,10 +432,11 @@ impl Indexer {
             self.claims.entry(name.clone()).or_default().remove(&id);
             self.changed.insert(name);
         }
-        for instance in instances {
-            let name = instance.service.clone();
+        for of_service in instances.chunk_by(|first, next| first.service == next.service) {
+            let name = of_service[0].service.clone();
+            let claims = of_service.iter().cloned().map(Arc::new).collect();
             self.offered.entry(id).or_default().push(name.clone());
-            self.claims.entry(name.clone()).or_default().insert(id, Arc::new(instance));
+            self.claims.entry(name.clone()).or_default().insert(id, claims);
             self.changed.insert(name);
         }
     }
@@ -465,7 +518,7 @@ impl Indexer {
 
     /// Updates the catalog. Returns the time at which it must be updated again, if it can change
     /// without an event.
-    pub(super) fn commit(&mut self, local: Local, now: Now) -> Option<Mono> {
+    pub(super) fn commit(&mut self, local: &Local, now: Now) -> Option<Mono> {
         self.update_cut_off(local, now.mono);
         self.hide_down_providers(now.mono);
 
@@ -476,19 +529,14 @@ impl Indexer {
         self.catalog.local_ip = local.ip;
 
         self.update_mass_expiry(now.mono);
-        self.catalog.completeness = if !local.has_complete_view || self.catalog.is_mass_expiry {
-            Completeness::Incomplete
-        } else if self.is_cut_off {
-            Completeness::CutOff
-        } else {
-            Completeness::Complete
-        };
+        self.catalog.awaited_roles.clone_from(&local.awaited_roles);
+        self.catalog.is_cut_off = self.is_cut_off;
 
         self.next_change()
     }
 
     /// Forgets old losses, and decides whether this member is [cut off](Completeness::CutOff).
-    fn update_cut_off(&mut self, local: Local, now: Mono) {
+    fn update_cut_off(&mut self, local: &Local, now: Mono) {
         let was_cut_off = self.is_cut_off;
 
         let retention = if !was_cut_off {
@@ -599,7 +647,7 @@ impl Indexer {
 
     /// Derives what a lookup of one service returns.
     fn build_entry(&self, name: &str, version: u64) -> Entry {
-        let claims = self.claims.get(name).into_iter().flat_map(BTreeMap::values);
+        let claims = self.claims.get(name).into_iter().flat_map(BTreeMap::values).flatten();
         let (mut instances, mut down): (Vec<_>, Vec<_>) =
             claims.cloned().partition(|instance| self.is_live(instance.member));
 
@@ -612,25 +660,25 @@ impl Indexer {
             } else if self.overdue.contains(&id) {
                 (Health::Unknown, true)
             } else {
-                fallbacks.extend(instance.undrained().map(|instance| (id, instance)));
+                fallbacks.extend(instance.undrained().map(|it| (id_of(&it), it)));
                 continue;
             };
 
             if self.is_cut_off && is_in_doubt && instance.is_passing() {
                 let mut instance = Instance::clone(instance);
                 instance.health = Health::Stale;
-                fallbacks.insert(id, instance);
+                fallbacks.insert(id_of(&instance), instance);
             }
             Arc::make_mut(instance).health = health;
         }
 
         down.retain(|instance| {
-            fallbacks.contains_key(&instance.member) || !self.hidden.contains(&instance.member)
+            fallbacks.contains_key(&id_of(instance)) || !self.hidden.contains(&instance.member)
         });
 
         // An instance that is down is omitted if another instance has its address. Live instances
         // take precedence, and then stale instances.
-        down.sort_by_key(|instance| !fallbacks.contains_key(&instance.member));
+        down.sort_by_key(|instance| !fallbacks.contains_key(&id_of(instance)));
         let mut taken_addrs: BTreeSet<_> =
             instances.iter().flat_map(|instance| &instance.addrs).copied().collect();
         for instance in down {
@@ -654,15 +702,16 @@ impl Indexer {
 mod tests {
     use super::*;
     use ifrit_core::Wall;
+    use std::sync::LazyLock;
 
     const NOW: Now = Now { mono: Mono::ORIGIN, wall: Wall::from_unix_millis(1_000) };
-    const LOCAL: Local = Local {
-        has_complete_view: true,
+    static LOCAL: LazyLock<Local> = LazyLock::new(|| Local {
+        awaited_roles: Some(Arc::default()),
         has_link: true,
         ip: None,
         revocations: 0,
         outage_window: Duration::from_secs(40),
-    };
+    });
     const ACCUSED: Presence = Presence::Accused { overdue_at: NOW.mono };
     const SILENT: Presence = Presence::Silent { is_ephemeral: false };
 
@@ -681,7 +730,7 @@ mod tests {
     fn offer(indexer: &mut Indexer, n: u8, services: &[&str]) -> Catalog {
         let instances = services.iter().map(|service| instance(n, service, Health::Passing));
         indexer.set(id(n), Presence::Live, instances.collect(), NOW.mono);
-        indexer.commit(LOCAL, NOW);
+        indexer.commit(&LOCAL, NOW);
         indexer.catalog().clone()
     }
 
@@ -711,8 +760,8 @@ mod tests {
             for n in (1..=gone).chain(100..200) {
                 indexer.set(id(n), presence, Vec::new(), NOW.mono);
             }
-            indexer.commit(LOCAL, NOW);
-            indexer.commit(LOCAL, Now { mono: NOW.mono + elapsed, ..NOW });
+            indexer.commit(&LOCAL, NOW);
+            indexer.commit(&LOCAL, Now { mono: NOW.mono + elapsed, ..NOW });
             indexer.catalog().completeness() == Completeness::CutOff
         };
         let (silent, soon) = (SILENT, Duration::ZERO);
@@ -730,14 +779,14 @@ mod tests {
             (Indexer::new(id(0), NOW), Now { mono: NOW.mono + LOST_RETENTION * 2, ..NOW });
         for (presence, now) in [(Presence::Live, NOW), (SILENT, NOW), (Presence::Expired, later)] {
             (1..10).for_each(|n| indexer.set(id(n), presence, Vec::new(), now.mono));
-            indexer.commit(LOCAL, now);
+            indexer.commit(&LOCAL, now);
         }
         for returned in 1..=2 {
-            indexer.commit(LOCAL, later);
+            indexer.commit(&LOCAL, later);
             assert_eq!(indexer.catalog().completeness(), Completeness::CutOff);
             indexer.set(id(returned), Presence::Live, Vec::new(), later.mono);
         }
-        indexer.commit(LOCAL, later);
+        indexer.commit(&LOCAL, later);
         assert_eq!(indexer.catalog().completeness(), Completeness::Complete);
     }
 
@@ -751,7 +800,7 @@ mod tests {
             for (n, presence) in (1..).zip([SILENT, Presence::Accused { overdue_at }].repeat(2)) {
                 indexer.set(id(n), presence, Vec::new(), NOW.mono);
             }
-            let next = indexer.commit(LOCAL, NOW);
+            let next = indexer.commit(&LOCAL, NOW);
             assert_eq!(indexer.catalog().completeness(), expected);
             assert_eq!(next == Some(overdue_at), expected == Completeness::Complete);
         }
@@ -764,7 +813,7 @@ mod tests {
         for n in 2..20 {
             now.mono = now.mono + LOCAL.outage_window / 2;
             indexer.set(id(n), SILENT, Vec::new(), now.mono);
-            indexer.commit(LOCAL, now);
+            indexer.commit(&LOCAL, now);
             assert_eq!(indexer.catalog().completeness(), Completeness::Complete);
         }
     }
@@ -786,7 +835,7 @@ mod tests {
             offer(&mut indexer, n, &[]);
             indexer.set(id(n), presence, vec![instance(n, service, signed)], NOW.mono);
         }
-        indexer.commit(LOCAL, NOW);
+        indexer.commit(&LOCAL, NOW);
         for (n, .., expected) in cases {
             let found = indexer.catalog().all().find(|it| it.member == id(n));
             assert_eq!(found.map(|it| it.health), expected, "{n}");
@@ -801,7 +850,7 @@ mod tests {
         for n in 1..=2 {
             indexer.set(id(n), SILENT, vec![instance(n, "db", Health::Passing)], NOW.mono);
         }
-        indexer.commit(LOCAL, NOW);
+        indexer.commit(&LOCAL, NOW);
 
         let health = |members: &[u8]| {
             let selected = indexer.catalog().select("db", |it| members.contains(&it.member.0[0]));
@@ -824,7 +873,7 @@ mod tests {
             (true, true, Health::Unknown),
         ] {
             indexer.set_overdue(id(1), is_overdue);
-            indexer.commit(Local { has_link, ..LOCAL }, NOW);
+            indexer.commit(&Local { has_link, ..LOCAL.clone() }, NOW);
             assert!(indexer.catalog().all().map(|it| it.health).eq([expected]));
             assert!(std::mem::replace(&mut version, indexer.catalog().version()) < version);
         }
@@ -863,12 +912,12 @@ mod tests {
             let mut indexer = Indexer::new(id(99), NOW);
             for (members, presence) in [(0..10, Live)].into_iter().chain(steps) {
                 members.for_each(|n| indexer.set(id(n), presence, Vec::new(), NOW.mono));
-                indexer.commit(LOCAL, NOW);
+                indexer.commit(&LOCAL, NOW);
             }
             let is_error = |it: &Indexer| it.catalog().completeness() == Completeness::Incomplete;
             assert_eq!(is_error(&indexer), expected, "{case}");
 
-            indexer.commit(LOCAL, Now { mono: NOW.mono + EXPIRY_RETENTION, ..NOW });
+            indexer.commit(&LOCAL, Now { mono: NOW.mono + EXPIRY_RETENTION, ..NOW });
             assert!(!is_error(&indexer), "{case}");
         }
     }

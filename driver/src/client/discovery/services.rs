@@ -10,6 +10,7 @@ use crate::{
     driver::events::Subscription,
     service::{
         Health, Instance, RESERVED_KEY_PREFIX, RegistrationError, ServiceDefinition, ServiceReader,
+        may_offer,
     },
 };
 use futures_util::future::{Either, pending, select};
@@ -18,7 +19,11 @@ use ifrit_core::{
     view::{MemberView, State, View},
 };
 use ifrit_node::{Event, Member, Node, NodeInput, internals::own_addrs};
-use std::{collections::BTreeSet, fmt, pin::pin};
+use std::{collections::BTreeSet, fmt, pin::pin, sync::Arc};
+
+/// Number of members without values beyond which no service is complete. A catalog reads those members
+/// again after each change, which would slow down the join of a large cluster.
+const AWAITED_MAX: usize = 64;
 
 impl Client {
     /// Returns a handle for offering and finding services.
@@ -66,7 +71,7 @@ pub struct Services<'a>(&'a Client);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LookupError {
-    /// The member is not ready or does not have all values, so instances may be missing.
+    /// Instances may be missing; see [`Completeness::Incomplete`].
     #[error("{}: wait until it has joined and its values are complete", Completeness::Incomplete)]
     Incomplete,
     /// The member has stopped.
@@ -117,6 +122,7 @@ impl Services<'_> {
     }
 
     /// Returns the passing instances of a service, including this member's, sorted by member id.
+    /// Each member has at most one. To find instances by tag, use [`Catalog::select`].
     ///
     /// This method scans all members on the event loop. To choose an instance for each request,
     /// read the latest snapshot of a [watch](Services::watch) instead. A watch also keeps the last
@@ -132,15 +138,15 @@ impl Services<'_> {
             Claims::read(&view, view.live_members(), clock.now().mono)
         };
         let claims = self.0.query(read_live_members).await?;
-        if !claims.local.has_complete_view {
+        if claims.local.awaited_roles.as_ref().is_none_or(|roles| may_offer(roles, name)) {
             return Err(LookupError::Incomplete);
         }
 
         Ok(claims
             .parse()
             .filter(|(peer, _)| !peer.is_overdue)
-            .flat_map(|(_, instances)| instances)
-            .filter(|instance| instance.service == name && instance.is_passing())
+            .filter_map(|(_, instances)| instances.into_iter().find(|it| it.service == name))
+            .filter(Instance::is_passing)
             .collect())
     }
 
@@ -167,6 +173,7 @@ impl Services<'_> {
             indexer: Indexer::new(member.id, member.clock.now()),
             stale: Some(Stale::All),
             local: None,
+            awaited: None,
             reassess_at: None,
             restarting: Timers::default(),
             reported: None,
@@ -174,8 +181,19 @@ impl Services<'_> {
     }
 }
 
-fn has_complete_view(view: &View<'_>) -> bool {
-    view.is_ready() && view.has_all_values()
+/// Returns the members whose values have yet to arrive, or `None` if any instance may be missing.
+fn awaited(view: &View<'_>) -> Option<Vec<MemberId>> {
+    if !view.is_ready() || view.lacks_members() {
+        return None;
+    }
+    if view.has_all_values() {
+        return Some(Vec::new());
+    }
+
+    // In an open cluster, any member may offer any service.
+    let awaited = view.awaited_values().filter(|_| !view.root().is_open())?;
+    Some(Vec::from_iter(awaited.take(AWAITED_MAX + 1).copied()))
+        .filter(|ids| ids.len() <= AWAITED_MAX)
 }
 
 fn has_link(view: &View<'_>) -> bool {
@@ -187,6 +205,7 @@ struct Claims {
     members: Vec<(Peer, Option<Records>)>,
     reader: ServiceReader,
     local: Local,
+    awaited: Option<Vec<MemberId>>,
 }
 
 /// The state of a member, as far as its instances depend on it.
@@ -208,16 +227,20 @@ struct Records {
 impl Claims {
     /// Reads the records of the members `ids`, and the state of the local member.
     fn read(view: &View<'_>, ids: impl IntoIterator<Item = MemberId>, now: Mono) -> Self {
+        let awaited = awaited(view);
+        let roles = |ids: &[MemberId]| ids.iter().flat_map(|id| view.grant(id).roles).collect();
+
         Self {
             members: ids.into_iter().map(|id| read_member(view, id, now)).collect(),
             reader: ServiceReader::new(view),
             local: Local {
-                has_complete_view: has_complete_view(view),
+                awaited_roles: awaited.as_deref().map(roles).map(Arc::new),
                 has_link: has_link(view),
                 ip: own_addrs(view).first().map(|addr| addr.ip()),
                 revocations: view.revocations().sequence(),
                 outage_window: view.params().detection * 2,
             },
+            awaited,
         }
     }
 
@@ -255,7 +278,7 @@ impl Records {
 
     fn parse(&self, reader: ServiceReader) -> Vec<Instance> {
         let pairs = self.pairs.iter().map(|(key, value)| (key.as_str(), value.as_slice()));
-        Instance::list(&self.member, pairs, reader)
+        Instance::list_all(&self.member, pairs, reader)
     }
 }
 
@@ -311,12 +334,14 @@ pub struct ServiceWatch {
     stale: Option<Stale>,
     /// The state of the local member at the last read.
     local: Option<Local>,
+    /// The members that were [`awaited`] at the last read.
+    awaited: Option<Vec<MemberId>>,
     /// The next time at which the catalog may change without an event.
     reassess_at: Option<Mono>,
     /// The members to read again when the records of their previous generation expire.
     restarting: Timers,
-    /// Version and completeness of the last snapshot.
-    reported: Option<(u64, Completeness)>,
+    /// The last snapshot.
+    reported: Option<Catalog>,
 }
 
 /// The members whose records must be read again.
@@ -345,10 +370,8 @@ impl ServiceWatch {
             self.refresh().await.ok()?;
 
             let catalog = self.indexer.catalog();
-            let current = Some((catalog.version(), catalog.completeness()));
-            if self.reported != current {
-                self.reported = current;
-                return Some(catalog.clone());
+            if self.reported.as_ref().is_none_or(|reported| reported.differs_from(catalog)) {
+                return Some(self.reported.insert(catalog.clone()).clone());
             }
         }
     }
@@ -356,13 +379,15 @@ impl ServiceWatch {
     /// Waits for an event, or for a change that comes without one. Returns `None` once the member
     /// has stopped.
     async fn wait(&mut self) -> Option<()> {
-        let was_incomplete = !self.had_complete_view();
+        let was_awaited = self.awaited.clone();
+        let was_incomplete = was_awaited.as_ref().is_none_or(|ids| !ids.is_empty());
         // Gaining or losing the last link matters only while some peer's state is in doubt.
-        let had_link = self.local.filter(|_| self.indexer.has_doubts()).map(|local| local.has_link);
+        let had_link =
+            self.local.as_ref().filter(|_| self.indexer.has_doubts()).map(|local| local.has_link);
         let revocations = self.watched_revocations();
         let reassess_at = self.reassess_at;
         let has_changed = move |now: Mono, node: &Node| {
-            (was_incomplete && has_complete_view(&node.view()))
+            (was_incomplete && was_awaited != awaited(&node.view()))
                 || had_link.is_some_and(|had_link| had_link != has_link(&node.view()))
                 || revocations.is_some_and(|known| known != node.view().revocations().sequence())
                 || reassess_at.is_some_and(|at| now >= at)
@@ -387,12 +412,8 @@ impl ServiceWatch {
     /// Returns the last known sequence number of the revocation lists, if the watch must poll for a
     /// new list. Revoking a member that has expired causes no event, but it can end a mass expiry.
     fn watched_revocations(&self) -> Option<u64> {
-        let local = self.local.filter(|_| self.indexer.expired().next().is_some());
+        let local = self.local.as_ref().filter(|_| self.indexer.expired().next().is_some());
         local.map(|local| local.revocations)
-    }
-
-    fn had_complete_view(&self) -> bool {
-        self.local.is_some_and(|local| local.has_complete_view)
     }
 
     /// Schedules a refresh, which includes the members that `event` may have affected.
@@ -419,12 +440,12 @@ impl ServiceWatch {
                 ids.insert(id);
             }
         }
-        let claims = self.read_stale().await?;
+        let mut claims = self.read_stale().await?;
 
-        let local = claims.local;
+        self.awaited = claims.awaited.take();
+        let local = claims.local.clone();
         let has_new_list =
             self.watched_revocations().is_some_and(|known| known != local.revocations);
-        self.local = Some(local);
         for (peer, instances) in claims.parse() {
             if let Some(until) = peer.restarting_until {
                 self.restarting.insert(peer.id, until);
@@ -433,7 +454,8 @@ impl ServiceWatch {
             self.indexer.set_overdue(peer.id, peer.is_overdue);
         }
 
-        let next_commit = self.indexer.commit(local, now);
+        let next_commit = self.indexer.commit(&local, now);
+        self.local = Some(local);
         self.reassess_at = self.restarting.earliest().into_iter().chain(next_commit).min();
         self.stale = has_new_list.then(|| Stale::Members(self.indexer.expired().collect()));
         Ok(())
@@ -446,12 +468,14 @@ impl ServiceWatch {
             Some(Stale::All) | None => (self.indexer.members().collect(), true),
         };
 
-        let was_incomplete = !self.had_complete_view();
+        // The events for the values that were awaited may still be queued.
+        ids.extend(self.awaited.iter().flatten());
+        let was_all_awaited = self.awaited.is_none();
+
         let clock = self.clock.clone();
         let read_members = move |node: &Node| {
             let view = node.view();
-            // When the view becomes complete, the events for the last values may still be queued.
-            if is_all_stale || (was_incomplete && has_complete_view(&view)) {
+            if is_all_stale || (was_all_awaited && awaited(&view).is_some()) {
                 ids.extend(view.members().map(|member| member.id));
             }
             Claims::read(&view, ids, clock.now().mono)
