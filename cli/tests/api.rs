@@ -267,6 +267,43 @@ fn tags_values_and_signatures_reach_other_members() {
 }
 
 #[test]
+fn values_and_tags_survive_a_crash() {
+    let world = World::new();
+    let ca = Ca::init(&world, "ca").serve(&world);
+    let mut agent = ca.admit_with(&world, "a", &[], &["--tags", "rack=1,zone=eu,old=yes"]);
+    let peer = ca.admit(&world, "b", &[]);
+
+    for (key, query) in [("kept", ""), ("leased", "?ttl=1h"), ("expired", "?ttl=1ms"), ("gone", "")]
+    {
+        let response = agent.api(&format!("PUT agent/values/{key}{query}"), "x").expect(200);
+        assert_eq!(response.json()["persisted"], true);
+    }
+    agent.api("DELETE agent/values/gone", "").expect(200);
+    agent.api("PUT agent/values/large", &"x".repeat(16 * 1024)).expect(413);
+    for key in ["rack", "zone", "new"] {
+        agent.api(&format!("PUT agent/tags/{key}"), "api").expect(204);
+    }
+    agent.api("DELETE agent/tags/old", "").expect(204);
+    agent.api("PUT agent/tags/invalid", "two words").expect(400);
+
+    // The later change of a tag wins, also if the settings then return to their first value.
+    for rack in ["2", "1"] {
+        agent.process.kill();
+        agent = world.agent("a", &["--tags", &format!("rack={rack},zone=eu,old=yes")]).started();
+
+        let tags = json!({ "rack": rack, "zone": "api", "new": "api" });
+        let values =
+            ["kept", "leased"].map(|key| json!({ "member": agent.id, "key": key, "text": "x" }));
+        let is_restored = || {
+            let rows = peer.api(&format!("GET members?tag=rack%3D{rack}&state=live"), "").json();
+            (rows[0]["tags"] == tags && peer.api("GET values", "").json() == json!(values))
+                .then_some(())
+        };
+        wait_for("the peer has the values and tags", is_restored);
+    }
+}
+
+#[test]
 fn requests_and_broadcasts_reach_the_application_with_the_proven_sender() {
     let (world, port) = (World::new(), free_port());
     let ca = Ca::init(&world, "ca").serve(&world);

@@ -108,6 +108,23 @@ fn agent_runs_and_restarts_on_full_disk() {
 
 #[test]
 #[ignore = "needs root"]
+fn value_or_tag_that_a_restart_would_lose_is_reported() {
+    let world = World::new();
+    let disk = Tmpfs::mount(world.path("node"));
+    Ca::init(&world, "ca").issue(&world, "node");
+    let agent = world.agent("node", &[]).started();
+
+    disk.fill();
+    assert_eq!(agent.api("PUT agent/values/key", "x").expect(200).json()["persisted"], false);
+    agent.api("PUT agent/tags/key", "x").expect_error(507, "a restart would lose it");
+
+    disk.free();
+    agent.api("PUT agent/tags/key", "x").expect(204);
+    assert_eq!(agent.api("PUT agent/values/key", "x").expect(200).json()["persisted"], true);
+}
+
+#[test]
+#[ignore = "needs root"]
 fn restart_does_not_undo_a_failure_that_was_reported_on_a_full_disk() {
     let world = World::new();
     let disk = Tmpfs::mount(world.path("node"));

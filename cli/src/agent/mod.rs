@@ -3,6 +3,7 @@
 pub(crate) mod app;
 mod check;
 pub(crate) mod logging;
+pub(crate) mod published;
 pub(crate) mod registry;
 pub(crate) mod saved;
 pub(crate) mod signals;

@@ -2,7 +2,7 @@
 
 use super::{catalog::Snapshots, event_log::EventLog};
 use crate::{
-    agent::registry::Registry,
+    agent::{published::Published, registry::Registry},
     http::{ApiError, server::Connection},
     settings::agent::AgentSettings,
 };
@@ -46,6 +46,7 @@ pub(crate) struct Running {
     /// The name in the member's certificate, or else its id.
     pub(crate) node_name: String,
     pub(crate) registry: Arc<Registry>,
+    pub(crate) published: Arc<Published>,
     pub(crate) catalog: Snapshots,
     pub(crate) events: EventLog,
     pub(crate) settings: watch::Receiver<AgentSettings>,

@@ -1,6 +1,7 @@
 //! The agent itself.
 
 use crate::{
+    agent::published::Changed,
     api::{
         metrics::sample,
         model::{AboutRow, MonitoredRow, PageRow},
@@ -66,7 +67,8 @@ pub(super) async fn page(agent: Agent, _: NoParams) -> Result<Json<PageRow>, Api
 
 /// Set a tag to the body, which is one printable word or empty.
 ///
-/// It lasts until the agent restarts, or reloads a changed name or tags from its settings.
+/// This survives restarts, and lasts until the same tag changes in the agent's settings. If the
+/// agent's disk is full or read-only, the tag is set until a restart, and the status is 507.
 #[utoipa::path(put, path = "/v1/agent/tags/{key}", params(("key" = String, Path)),
     request_body(content = Option<String>, content_type = "text/plain"), responses((status = 204)))]
 pub(super) async fn set_tag(
@@ -77,8 +79,7 @@ pub(super) async fn set_tag(
 ) -> Result<StatusCode, ApiError> {
     let value =
         str::from_utf8(&value).map_err(|_| ApiError::bad_request("a tag's value must be UTF-8"))?;
-    agent.client.set_tag(key, value).await?;
-    Ok(StatusCode::NO_CONTENT)
+    acknowledge(&agent.published.set_tag(&agent.client, key, Some(value.to_owned())).await?)
 }
 
 /// Remove a tag, if it is set.
@@ -88,7 +89,14 @@ pub(super) async fn remove_tag(
     _: NoParams,
     Segment(key): Segment,
 ) -> Result<StatusCode, ApiError> {
-    agent.client.remove_tag(key).await?;
+    acknowledge(&agent.published.set_tag(&agent.client, key, None).await?)
+}
+
+fn acknowledge(change: &Changed<()>) -> Result<StatusCode, ApiError> {
+    if !change.is_persisted {
+        let text = "the change is published, but a restart would lose it: check the agent's disk";
+        return Err(ApiError::new(StatusCode::INSUFFICIENT_STORAGE, text));
+    }
     Ok(StatusCode::NO_CONTENT)
 }
 

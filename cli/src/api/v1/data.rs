@@ -2,6 +2,7 @@
 
 use super::members::Timeout;
 use crate::{
+    agent::published::Changed,
     api::{
         queries,
         state::{Agent, Shared},
@@ -109,7 +110,9 @@ pub(super) async fn values(
     agent: Agent,
     Params(filter): Params<ValueFilter>,
 ) -> Result<Json<Vec<ValueRow>>, ApiError> {
-    if shared.catalog.latest().completeness() == Completeness::Incomplete {
+    // The catalog does not wait for members without roles, but they have values too.
+    let has_all = agent.client.diagnostics().query(|node| node.view().has_all_values()).await?;
+    if !has_all || shared.catalog.latest().completeness() == Completeness::Incomplete {
         return Err(ApiError::unavailable(Completeness::Incomplete));
     }
 
@@ -150,9 +153,11 @@ pub(super) struct Lifetime {
 pub(super) struct Scheduled {
     /// Time until the agent's budget allows it to publish the change, normally 0.
     delay_ms: u64,
+    /// Whether the change survives a restart. False if the agent's disk is full or read-only.
+    persisted: bool,
 }
 
-/// Publish the body as a value of this member, until the agent restarts.
+/// Publish the body as a value of this member. This survives restarts.
 #[utoipa::path(put, path = "/v1/agent/values/{key}",
     params(("key" = String, Path, description = "Up to 255 bytes; may contain slashes."), Lifetime),
     request_body(content = inline(Binary), content_type = "application/octet-stream"),
@@ -164,13 +169,8 @@ pub(super) async fn set_value(
     Payload(value): Payload,
 ) -> Result<Json<Scheduled>, ApiError> {
     let key = unreserved(key)?;
-
-    let values = agent.client.values();
-    let result = match ttl {
-        Some(ttl) => values.set_with_ttl(key, value, ttl.0).await,
-        None => values.set(key, value).await,
-    };
-    scheduled(result)
+    let ttl = ttl.map(|ttl| ttl.0);
+    scheduled(agent.published.set_value(&agent.client, key, Some(value.into()), ttl).await)
 }
 
 /// Remove a value of this member, if it is set.
@@ -182,7 +182,7 @@ pub(super) async fn remove_value(
     Segment(key): Segment,
 ) -> Result<Json<Scheduled>, ApiError> {
     let key = unreserved(key)?;
-    scheduled(agent.client.values().remove(key).await)
+    scheduled(agent.published.set_value(&agent.client, key, None, None).await)
 }
 
 fn unreserved(key: String) -> Result<String, ApiError> {
@@ -195,10 +195,13 @@ fn unreserved(key: String) -> Result<String, ApiError> {
 }
 
 fn scheduled(
-    result: Result<ifrit::values::Scheduled, ClientError>,
+    result: Result<Changed<ifrit::values::Scheduled>, ClientError>,
 ) -> Result<Json<Scheduled>, ApiError> {
     match result {
-        Ok(scheduled) => Ok(Json(Scheduled { delay_ms: scheduled.delay.as_millis() as u64 })),
+        Ok(Changed { result, is_persisted }) => Ok(Json(Scheduled {
+            delay_ms: result.delay.as_millis() as u64,
+            persisted: is_persisted,
+        })),
         Err(error @ ClientError::TooLarge { .. }) => {
             Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, error.to_string()))
         }

@@ -8,6 +8,7 @@ use crate::{
     agent::{
         app,
         logging::Logging,
+        published::Published,
         registry::Registry,
         saved::Saved,
         signals::{self, Hangups, Signals},
@@ -163,7 +164,8 @@ async fn run_agent(
     settings.read_invite(is_enrolled)?;
 
     let mut saved = Saved::load(settings.dir());
-    let starting = start(&settings, &saved, waiting);
+    let published = Published::load(settings.dir(), settings.name_and_tags())?;
+    let starting = start(&settings, &saved, &published, waiting);
     let interrupted = async {
         // Peers still serve the instances from before the restart, and only a running member can
         // withdraw them. So give the member time to start before acting on a signal.
@@ -191,6 +193,8 @@ async fn run_agent(
     }
     let token = settings.token()?.filter(|_| grant.scope.is_some());
 
+    // The settings may have replaced tags.
+    published.save().await;
     let mut providers = std::mem::take(&mut saved.providers);
     let registry = Registry::start(client.clone(), settings.dir(), saved, &settings.service).await;
     if client.diagnostics().query(|node| node.view().root().is_open()).await? {
@@ -207,6 +211,7 @@ async fn run_agent(
         client: client.clone(),
         node_name: grant.name.unwrap_or_else(|| client.id().to_string()),
         registry: registry.clone(),
+        published: published.clone(),
         catalog: servers.catalog().clone(),
         events: log.clone(),
         settings: current_settings.clone(),
@@ -224,6 +229,7 @@ async fn run_agent(
     let live = reload::Live {
         client: client.clone(),
         registry: registry.clone(),
+        published: published.clone(),
         logging,
         settings: settings_updates,
         wanted: settings.clone(),
@@ -407,6 +413,7 @@ async fn log_events(mut events: Events, log: &EventLog, me: MemberId) -> StopRea
 async fn start(
     settings: &AgentSettings,
     saved: &Saved,
+    published: &Published,
     waiting: watch::Sender<Waiting>,
 ) -> anyhow::Result<Client> {
     // Behind a firewall, the first attempt takes 20 s to fail.
@@ -419,7 +426,7 @@ async fn start(
         });
     }
 
-    let mut builder = builder(settings)?;
+    let mut builder = published.restore(builder(settings)?).await;
     for (service, health) in saved.offers() {
         builder = builder.offer(service, health);
     }
@@ -462,7 +469,7 @@ fn builder(settings: &AgentSettings) -> anyhow::Result<Builder> {
         builder = builder.open_cluster(root);
     }
 
-    builder = builder.tags(settings.name_and_tags()).drain_when_lossy(settings.drain_when_lossy);
+    builder = builder.drain_when_lossy(settings.drain_when_lossy);
     if let Some(file) = &settings.record {
         builder = builder.record(file);
     }

@@ -1,7 +1,9 @@
 //! Reloads the settings of a running agent on SIGHUP.
 
 use crate::{
-    agent::{logging::Logging, registry::Registry, signals::Hangups, systemd},
+    agent::{
+        logging::Logging, published::Published, registry::Registry, signals::Hangups, systemd,
+    },
     settings::{Reload, agent::AgentSettings},
 };
 use ifrit::{Client, Event, Events};
@@ -12,6 +14,7 @@ use tokio::sync::watch;
 pub(super) struct Live {
     pub(super) client: Client,
     pub(super) registry: Arc<Registry>,
+    pub(super) published: Arc<Published>,
     pub(super) logging: Logging,
     /// The settings in effect, for code that reads them on demand.
     pub(super) settings: watch::Sender<AgentSettings>,
@@ -109,7 +112,7 @@ impl Live {
                 self.settings.send_modify(|current| current.advertise = wanted.advertise);
             }
             "name" | "tags" => {
-                self.client.set_tags(wanted.name_and_tags()).await?;
+                self.published.configure(&self.client, wanted.name_and_tags()).await?;
                 self.settings.send_modify(|current| {
                     current.name = wanted.name;
                     current.tags = wanted.tags;
