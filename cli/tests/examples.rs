@@ -69,6 +69,26 @@ fn cache_stores_each_key_at_its_owner() {
 }
 
 #[test]
+fn r21_tutorial_reports_its_own_crash() {
+    let cluster = ExampleCluster::new();
+    let observer = cluster.world.agent("observer", &["--join", &cluster.invite]).started();
+    let mut cache = cluster.start("simple_cache", "a", &[]);
+    let id = wait_for_line(&cache, "is ready").split(' ').next().unwrap().to_owned();
+
+    let has_contact = || {
+        let wills = fs::read_to_string(cluster.world.path("a/wills")).ok()?;
+        wills.contains(&observer.addr).then_some(())
+    };
+    wait_with_context("the cache has signed its wills", has_contact, String::new);
+    observer.wait_for_state(&cluster.world, &id, "live");
+    cache.kill();
+
+    observer.wait_for_state(&cluster.world, &id, "down");
+    let rows = observer.query(&cluster.world, "members", &[]);
+    assert!(rows.iter().any(|row| row["id"] == *id && row["cause"].is_string()), "{rows:?}");
+}
+
+#[test]
 fn register_replicates_values_to_new_members() {
     let cluster = ExampleCluster::new();
     let mut first = cluster.start("replicated_register", "a", &[]);

@@ -20,7 +20,11 @@ struct Victim {
 impl Victim {
     /// Starts the agent and waits until it has signed wills addressed to two peers.
     fn start(&self, world: &World) -> Agent {
-        let args = ["--supervisor", "--listen", &self.listen, "--seed-addr", &self.seed];
+        self.start_with(world, "--supervisor")
+    }
+
+    fn start_with(&self, world: &World, flag: &str) -> Agent {
+        let args = [flag, "--listen", &self.listen, "--seed-addr", &self.seed];
         let agent = world.agent("victim", &args).started();
         let pid = agent_pid(&agent);
         let is_ready = || {
@@ -91,6 +95,45 @@ fn r21_supervisor_reports_cause_and_forwards_exit_code() {
     agent.process.signal("-USR2");
     assert_eq!(agent.process.wait(), Some(0));
     assert_eq!(a.state_of(&world, &agent.id), "live", "neither exit should publish a will");
+}
+
+#[test]
+fn r21_hook_sends_a_will_only_after_a_crash() {
+    let world = World::new();
+    let ca = Ca::init(&world, "ca");
+    for name in ["a", "b", "victim"] {
+        ca.issue(&world, name);
+    }
+    let a = world.agent("a", &[]).started();
+    let _b = world.agent("b", &["--seed-addr", &a.addr]).started();
+    a.wait_for_live(&world, 2);
+    let victim = Victim { listen: format!("127.0.0.1:{}", free_port()), seed: a.addr.clone() };
+
+    let hook = |agent: &Agent, variables: &[(&str, &str)]| {
+        let mut command = crate::common::ifrit();
+        command.args(["will", "--json", "--dir", agent.dir()]).envs(variables.iter().copied());
+        let output = command.output().unwrap();
+        output
+            .status
+            .success()
+            .then(|| serde_json::from_slice::<Value>(&output.stdout).unwrap()["sent"] == true)
+    };
+    let killed = [("SERVICE_RESULT", "signal"), ("EXIT_STATUS", "KILL")];
+
+    let mut agent = victim.start_with(&world, "--supervisor=false");
+    assert_eq!(hook(&agent, &killed), None, "the member is running");
+    agent.process.signal("-USR2");
+    assert_eq!(agent.process.wait(), Some(0));
+    assert_eq!([hook(&agent, &[]), hook(&agent, &killed)], [Some(false); 2]);
+
+    let mut agent = victim.start_with(&world, "--supervisor=false");
+    a.wait_for_state(&world, &agent.id, "live");
+    agent.process.kill();
+    assert_eq!(hook(&agent, &[("SERVICE_RESULT", "success")]), Some(false));
+    assert_eq!(hook(&agent, &killed), Some(true));
+    assert_down_with_cause(&world, &a, &agent.id, "killed by signal 9");
+
+    world.run(&["will", "--dir", &ca.dir]).expect_code(2);
 }
 
 #[test]

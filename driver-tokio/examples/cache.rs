@@ -427,6 +427,29 @@ mod tests {
     }
 
     #[test]
+    fn cache_keeps_every_acknowledged_write_through_a_pause() {
+        let mut net = Simulation::new(1);
+        let (_, client) = net.start_with(3, &Default::default(), cache).remove(0);
+        net.run_for(SECOND * 5);
+        let write = |net: &mut Simulation, keys, value| {
+            for key in 0..keys {
+                net.run(client.request(&format!("{key}={value}"))).unwrap();
+            }
+        };
+
+        write(&mut net, 90, "old");
+        net.pause(2, SECOND * 6);
+        net.run_for(SECOND * 5);
+        write(&mut net, 45, "new");
+        net.run_for(SECOND * 5);
+
+        for key in 0..90 {
+            let reply = net.run(client.request(&key.to_string())).unwrap();
+            assert!(reply.starts_with(if key < 45 { "new" } else { "old" }), "{key}: {reply}");
+        }
+    }
+
+    #[test]
     fn cache_finds_its_entries_during_a_scale_out() {
         let mut net = Simulation::new(1);
         let (_, first) = net.start_with(1, &Default::default(), cache).remove(0);

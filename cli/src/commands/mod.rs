@@ -19,6 +19,7 @@ mod revocations;
 mod services;
 mod watch;
 mod web;
+mod will;
 
 use crate::output::Out;
 use clap::{
@@ -130,6 +131,8 @@ pub(crate) enum Command {
     Revocations(revocations::RevocationsArgs),
     /// Make a running agent leave the cluster and stop.
     Leave(leave::LeaveArgs),
+    /// Tell the cluster that a program with an embedded member has crashed.
+    Will(will::WillArgs),
     /// Estimate a cluster's resource usage and Byzantine fault tolerance.
     Plan(plan::PlanArgs),
     /// Show an agent's settings.
@@ -158,6 +161,7 @@ impl Command {
             Self::Request(args) => request::run(&args, out),
             Self::Revocations(args) => revocations::run(&args, out),
             Self::Leave(args) => leave::run(&args, out),
+            Self::Will(args) => will::run(&args, out),
             Self::Ping(args) => ping::run(&args, out),
             Self::Metrics(args) => metrics::run(&args, out),
             Self::Web(args) => web::run(&args, out),

@@ -24,6 +24,7 @@ mod snapshot;
 mod stream;
 mod topic;
 pub mod values;
+pub mod wills;
 
 pub use self::{
     builder::Builder,
