@@ -63,7 +63,7 @@ fn damaged_secret_is_not_quoted() {
     wait_with_context("the wills", || agent.dir.join("wills").exists().then_some(()), String::new);
     agent.process.kill();
     let invite = ca.invite(&world, &[]);
-    let secret = invite.rsplit('/').next().unwrap().to_owned();
+    let secret = invite.split('/').nth(4).unwrap().to_owned();
     ca.stop();
 
     let will = ["will", "--dir", &path("node")];
@@ -99,5 +99,18 @@ fn damaged_secret_is_not_quoted() {
         };
         wait_with_context("the agent has read the invite", is_over, String::new);
         assert!(!agent.process.output().concat().contains(&secret[..8]));
+    }
+}
+
+#[test]
+fn member_that_starts_beside_the_secret_keeps_it() {
+    let world = World::new();
+    world.ok(&["ca", "init", "--open", "--dir", world.path("net").to_str().unwrap()]);
+    let file = world.path("net/root.pem");
+    let secret = fs::read(&file).unwrap();
+
+    for _ in 0..2 {
+        world.agent("net", &["--open", file.to_str().unwrap()]).started().process.kill();
+        assert!(fs::read(&file).unwrap() == secret);
     }
 }

@@ -95,7 +95,7 @@ pub fn join_open_cluster(secret: &[u8]) -> Result<Identity, OpenError> {
 /// be written.
 pub fn join_open_cluster_in(secret: &[u8], store: &Store) -> Result<Identity, OpenError> {
     if let Ok(Some(stored)) = store.identity() {
-        let given = identity_for_key(secret, stored.signer.clone())?.root.params.id;
+        let given = parse_root(secret)?.params.id;
         check_cluster(store, &stored.root, given.prefix())
             .map_err(|reason| OpenError::OtherCluster(EnrolError(reason)))?;
         return Ok(stored);
@@ -109,13 +109,8 @@ pub fn join_open_cluster_in(secret: &[u8], store: &Store) -> Result<Identity, Op
 
 /// Derives the identity for `key`. The result is deterministic.
 pub(crate) fn identity_for_key(secret: &[u8], key: P256Signer) -> Result<Identity, OpenError> {
-    let damaged = |what: &str| OpenError::Pem(what.to_owned());
-    let der = parse_certificates(secret).map_err(damaged)?.swap_remove(0);
-    let root = Root::parse(&der, &RingVerifier)?;
-    if !root.is_open() {
-        return Err(OpenError::NotOpen(root.params.id));
-    }
-
+    let root = parse_root(secret)?;
+    let der = root.der().to_vec();
     let root_key = root.derived_key().map_or_else(|| parse_key(secret), Ok).map_err(damaged)?;
     let authority = Authority::open(root_key, &der)
         .map_err(|_| damaged("its key belongs to another certificate"))?;
@@ -125,6 +120,19 @@ pub(crate) fn identity_for_key(secret: &[u8], key: P256Signer) -> Result<Identit
     let certificate =
         authority.issue(&public_key, id, root.not_before, root.not_after, OPEN_SERIAL.into());
     Ok(Identity::new(&der, &certificate, key).expect("certificate was just issued for this key"))
+}
+
+fn parse_root(secret: &[u8]) -> Result<Root, OpenError> {
+    let der = parse_certificates(secret).map_err(damaged)?.swap_remove(0);
+    let root = Root::parse(&der, &RingVerifier)?;
+    if !root.is_open() {
+        return Err(OpenError::NotOpen(root.params.id));
+    }
+    Ok(root)
+}
+
+fn damaged(what: &str) -> OpenError {
+    OpenError::Pem(what.to_owned())
 }
 
 #[cfg(test)]

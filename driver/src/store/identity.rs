@@ -127,7 +127,14 @@ impl<'a> IdentityFiles<'a> {
     /// See [`save_identity`].
     pub(crate) fn save(self, identity: &Identity) -> Result<(), IdentityError> {
         self.save_key(&identity.signer)?;
-        self.write(ROOT_FILE, &root_pem(&identity.root))?;
+
+        // The file may be the secret of an open cluster, whose key must not be lost.
+        let root = root_pem(&identity.root);
+        let certificates = |pem: &[u8]| parse_certificates(pem).ok();
+        let existing = read(self.host, &self.dir.join(ROOT_FILE)).unwrap_or_default();
+        if certificates(&existing) != certificates(root.as_bytes()) {
+            self.write(ROOT_FILE, &root)?;
+        }
         self.save_certificate(identity.certificate.der())
     }
 
