@@ -250,6 +250,17 @@ impl Bootstrap {
         is_enough
     }
 
+    /// Returns `true` if the join may wait for a silent member that nobody accuses.
+    pub(crate) fn may_await_unaccused(&self, params: &Params, now: Mono) -> bool {
+        // The first members to return after an outage have had no time to accuse the others.
+        let is_after_outage = self.has_saved_view && !self.has_enough_contacts();
+
+        // An attacker that has delayed the sync must not add a second wait by hiding an accusation.
+        let is_late =
+            self.first_synced.is_some_and(|at| now > at + params.stretch(params.patience));
+        !is_after_outage && !is_late
+    }
+
     /// Returns `true` if the view has been synced with enough contacts to be trusted. That takes
     /// the required number of contacts, or a majority of the other members if that is fewer. Only
     /// direct contacts (from the CA, the operator or a previous generation) count; referred

@@ -46,6 +46,8 @@ pub(crate) struct ClockVote {
     /// Deadline of the current vote, or `None` if no vote is in progress.
     until: Option<Mono>,
     attempts: u8,
+    /// Whether a voter has agreed with the local clock in this vote.
+    is_confirmed: bool,
     /// Whether the local clock has jumped. If so, the note is renewed once the vote confirms the
     /// clock.
     has_jumped: bool,
@@ -119,6 +121,8 @@ impl ClockVote {
         let ahead_ms = Self::ahead(wall, now.wall);
         if Duration::from_millis(ahead_ms.unsigned_abs()) > voters.members.params().max_clock_skew {
             self.on_skew(voters, now.mono);
+        } else if self.pending.contains(&from) {
+            self.is_confirmed = true;
         }
 
         self.on_response(&from, ahead_ms);
@@ -180,8 +184,9 @@ impl ClockVote {
         Duration::from_millis(self.error_ms.unwrap_or(0).min(0).unsigned_abs())
     }
 
-    pub(crate) fn is_open(&self) -> bool {
-        self.until.is_some()
+    /// Returns `true` during a vote in which nobody has confirmed the local clock yet.
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        self.until.is_some() && !self.is_confirmed
     }
 
     /// Handles a peer whose clock disagrees with the local clock. Returns `true` if the caller must
@@ -253,6 +258,7 @@ impl ClockVote {
         }
 
         self.until = None;
+        self.is_confirmed = false;
 
         let ahead =
             if has_quorum { majority_offset(&mut self.offsets, max_clock_skew) } else { None };

@@ -150,7 +150,10 @@ impl Validator<'_> {
         }
 
         if is_expired {
-            self.on_expired(certificate.not_after);
+            // With a lead, the expiry makes lookups fail, so a forged one must not count.
+            if self.members.clock_lead().is_zero() || self.trust.verify_certificate(&certificate) {
+                self.on_expired(certificate.not_after);
+            }
             return Err(Rejection::Unacceptable("the certificate has expired"));
         }
         if linked.is_none() && !self.trust.verify_certificate(&certificate) {

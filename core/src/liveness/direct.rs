@@ -32,10 +32,12 @@ impl DirectProbes {
         self.send_on(member, routes, ctx);
     }
 
-    /// Sends a single probe to a member, preferably to an address. Under heavy loss, its link may have
-    /// died unnoticed.
+    /// Sends a single probe to a member. Under heavy loss, its link may have died unnoticed, so the
+    /// probe goes to its address. Of several addresses, some may be unreachable by design.
     pub(crate) fn send_one(&mut self, member: MemberId, ctx: &mut Context<'_>) {
-        let route = addr_of(&member, ctx).map(Route::Addr).or_else(|| single_route(&member, ctx));
+        let has_one = ctx.members.by_id(&member).is_some_and(|it| it.note.addrs().len() == 1);
+        let addr = addr_of(&member, ctx).filter(|_| has_one);
+        let route = addr.map(Route::Addr).or_else(|| single_route(&member, ctx));
         self.send_on(member, route, ctx);
     }
 

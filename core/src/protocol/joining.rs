@@ -49,7 +49,7 @@ impl Protocol {
         self.sync_with_contacts(now);
 
         // Records that seem expired may be valid, if the vote finds the local clock ahead (R20).
-        let awaits_vote = self.host.clock().is_open() && self.intake.latest_expiry().is_some();
+        let awaits_vote = self.host.clock().is_in_doubt() && self.intake.latest_expiry().is_some();
         let (bootstrap, exchange, _) = self.joining();
         if !awaits_vote && bootstrap.poll_sync(&exchange, now) {
             self.begin_probing(now);
@@ -57,7 +57,7 @@ impl Protocol {
 
         if let Phase::Probing { .. } = self.bootstrap.phase() {
             self.review_members();
-            if self.awaits_late_answer() {
+            if self.awaits_late_answer(now) {
                 self.bootstrap.extend_probing(self.membership.params(), now);
             }
         }
@@ -101,9 +101,11 @@ impl Protocol {
 
     /// Returns `true` if a member has not answered a probe yet, although it has supplied its view, or
     /// nobody accuses it. Its answer is then more likely late than lost.
-    fn awaits_late_answer(&self) -> bool {
+    fn awaits_late_answer(&self, now: Mono) -> bool {
         let members = &self.membership;
-        let is_unaccused = |id| members.ix(id).is_some_and(|ix| members.suspicion(ix).is_none());
+        let may_wait = self.bootstrap.may_await_unaccused(members.params(), now);
+        let is_unaccused =
+            |id| may_wait && members.ix(id).is_some_and(|ix| members.suspicion(ix).is_none());
         let is_contact = |id| self.links.contains(id) && self.bootstrap.is_synced(id);
         self.liveness.awaited(members).any(|id| is_contact(id) || is_unaccused(id))
     }

@@ -250,6 +250,13 @@ impl View<'_> {
         self.0.membership.iter().filter(|(_, ix)| self.state(*ix).is_live()).map(|(id, _)| *id)
     }
 
+    /// Like [`View::live_members`], but also says whether each is draining.
+    #[doc(hidden)]
+    pub fn live_with_draining(&self) -> impl Iterator<Item = (MemberId, bool)> + '_ {
+        let live = self.0.membership.iter().filter(|(_, ix)| self.state(*ix).is_live());
+        live.map(|(id, ix)| (*id, self.0.membership.peer(ix).note.draining()))
+    }
+
     /// Returns the ids of the members in one state, ordered by id. Takes linear time, and does not
     /// allocate.
     pub fn members_in(&self, state: State) -> impl Iterator<Item = MemberId> + '_ {
