@@ -505,7 +505,7 @@ impl Instance {
     }
 
     /// Like [`Instance::list`], but each instance is followed by the less preferred ones of its
-    /// service.
+    /// service that a lookup by tag can return.
     pub(crate) fn list_all<'a>(
         member: &Member,
         values: impl IntoIterator<Item = (&'a str, &'a [u8])>,
@@ -526,7 +526,19 @@ impl Instance {
             .collect();
 
         candidates.sort_by(|left, right| left.sort_key().cmp(&right.sort_key()));
-        candidates.into_iter().map(|candidate| candidate.instance).collect()
+
+        // A change of an instance that no lookup returns must not wake the service's watchers.
+        let mut instances: Vec<Self> = Vec::new();
+        for Candidate { instance, .. } in candidates {
+            let hides = |kept: &Self| {
+                kept.service == instance.service
+                    && instance.tags.iter().all(|tag| kept.tags.contains(tag))
+            };
+            if !instances.iter().any(hides) {
+                instances.push(instance);
+            }
+        }
+        instances
     }
 
     /// Returns the instance as passing, if it is in maintenance only because its member is
