@@ -32,11 +32,14 @@ fn main() -> ExitCode {
     let out = Out::new(cli.json);
 
     if let Some(level) = cli.command.log_level() {
-        let filter = std::env::var("RUST_LOG")
-            .ok()
-            .and_then(|filter| filter.parse::<LogFilter>().ok())
-            .unwrap_or_else(|| level.parse().expect("default log level is valid"));
-        Logging::start(&filter, LogFormat::Text);
+        let given = std::env::var("RUST_LOG").ok().filter(|filter| !filter.is_empty());
+        let given = given.map(|filter| filter.parse::<LogFilter>()).transpose();
+        let default = || level.parse().expect("default log level is valid");
+
+        Logging::start(&given.clone().ok().flatten().unwrap_or_else(default), LogFormat::Text);
+        if let Err(error) = given {
+            tracing::warn!("ignoring RUST_LOG: {error}");
+        }
     }
 
     let code = match cli.command.run(out) {

@@ -289,6 +289,12 @@ fn values_and_tags_survive_a_crash() {
     // The later change of a tag wins, also if the settings then return to their first value.
     for rack in ["2", "1"] {
         agent.process.kill();
+        if rack == "1" {
+            // The host reboots.
+            let file = agent.dir.join("published.json");
+            let text = std::fs::read_to_string(&file).unwrap();
+            std::fs::write(file, text.replace(r#""boot":""#, r#""boot":"other"#)).unwrap();
+        }
         agent = world.agent("a", &["--tags", &format!("rack={rack},zone=eu,old=yes")]).started();
 
         let tags = json!({ "rack": rack, "zone": "api", "new": "api" });

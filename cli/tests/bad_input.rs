@@ -31,6 +31,8 @@ fn typo_does_not_mean_something_else() {
         "--seed-addr=10.0.0.1 10.0.0.2",
         "--seed-addr=10.0.0.1;10.0.0.2",
         "--seed-addr=http://node1:8301",
+        "--seed-addr=8301",
+        "--seed-addr=10.0.1:8301",
         "--ca=[ca.example]:8300",
     ] {
         show(flag).expect_code(2).expect_stderr(&["invalid value"]);

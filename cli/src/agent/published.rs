@@ -15,7 +15,7 @@ use std::{
     io::{self, ErrorKind},
     path::{Path, PathBuf},
     sync::Arc,
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 use tokio::{sync::Mutex, task::spawn_blocking};
 
@@ -37,6 +37,8 @@ struct Value {
     bytes: Vec<u8>,
     /// The [`host_time`] at which its TTL ends.
     expires: Option<Duration>,
+    /// The same by the wall clock, which can jump, but survives a reboot.
+    wall_expires: Option<SystemTime>,
 }
 
 impl Content {
@@ -105,11 +107,15 @@ impl Published {
             return Err(bad_input(format!("with the API's tags in {file}, {error}")));
         }
 
-        current.remove_expired();
         if current.boot != boot_id() {
             current.boot = boot_id();
-            current.values.retain(|_, value| value.expires.is_none());
+            for value in current.values.values_mut() {
+                let left =
+                    |at: SystemTime| at.duration_since(SystemTime::now()).unwrap_or_default();
+                value.expires = value.wall_expires.map(|at| host_time().saturating_add(left(at)));
+            }
         }
+        current.remove_expired();
         Ok(Arc::new(Self { file, current: Mutex::new(current), saved: Mutex::new(saved) }))
     }
 
@@ -119,7 +125,7 @@ impl Published {
         let now = host_time();
 
         builder.tags(current.all_tags()).values(|update| {
-            for (key, Value { bytes, expires }) in &current.values {
+            for (key, Value { bytes, expires, .. }) in &current.values {
                 set(update, key, bytes, expires.map(|at| at.saturating_sub(now)));
             }
         })
@@ -142,7 +148,8 @@ impl Published {
 
             let scheduled = client.values().update(|update| set(update, &key, &bytes, ttl)).await?;
             let expires = ttl.map(|ttl| host_time().saturating_add(ttl));
-            content.values.insert(key, Value { bytes, expires });
+            let wall_expires = ttl.and_then(|ttl| SystemTime::now().checked_add(ttl));
+            content.values.insert(key, Value { bytes, expires, wall_expires });
             Ok((scheduled, content))
         })
         .await

@@ -210,8 +210,7 @@ pub(crate) struct AgentSettings {
     /// the disk is full or too slow, recording stops and the agent keeps running.
     ///
     /// Keep a recording secret. It has no private key, but contains the payloads of one-way
-    /// messages. Whoever holds it can hide a crash from this agent until the recorded process
-    /// exits, and can join an open cluster.
+    /// messages. Whoever reads it while it is being written can hide a crash from this agent.
     #[arg(long, value_name = "FILE", help_heading = "Monitoring")]
     pub(crate) record: Option<PathBuf>,
 

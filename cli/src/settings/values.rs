@@ -122,7 +122,15 @@ text_value!(
     |text| {
         let text = text.trim();
         let is_allowed = |c: u8| c.is_ascii_alphanumeric() || b"-_.".contains(&c);
-        (!text.is_empty() && text.bytes().all(is_allowed)).then(|| HostName(text.to_owned()))
+
+        // A resolver reads `8301` and `10.0.1` as addresses.
+        let is_numeric = text.bytes().all(|c| c.is_ascii_digit() || c == b'.');
+        let is_valid = if is_numeric {
+            text.parse::<std::net::Ipv4Addr>().is_ok()
+        } else {
+            text.bytes().all(is_allowed)
+        };
+        is_valid.then(|| HostName(text.to_owned()))
     },
     "expected a host name without a port, such as node1.example",
     |name| name.0.clone()

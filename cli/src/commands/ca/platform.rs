@@ -148,7 +148,12 @@ impl Issuers {
 
     /// Parses and validates `text`, the contents of the trust file at `path`.
     fn parse(&self, path: &Path, text: &[u8]) -> anyhow::Result<TrustFile> {
-        let mut file: TrustFile = toml::from_slice(text)?;
+        // The error's own text quotes the line, and the file may be a secret that was named by mistake.
+        let mut file: TrustFile = toml::from_slice(text).map_err(|error| {
+            let before = &text[..error.span().map_or(0, |span| span.start)];
+            let line = 1 + before.iter().filter(|byte| **byte == b'\n').count();
+            anyhow::anyhow!("line {line}: {}", error.message())
+        })?;
         // Key files are relative to the trust file's directory.
         for key_file in file.keys.values_mut() {
             *key_file = path.with_file_name(".").join(&*key_file);
