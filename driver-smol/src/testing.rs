@@ -5,7 +5,7 @@
 //!
 //! # smol::block_on(async {
 //! let cluster = testing::cluster_with(3, |n, builder| {
-//!     builder.handlers(ifrit_smol::Handlers::new().on_request(move |_, _| async move { Ok(format!("I am {n}")) }))
+//!     builder.handlers(ifrit_smol::Handlers::new().on_request(move |_, _| async move { Ok(format!("I am {n}")) }).concurrency(64))
 //! })
 //! .await?;
 //! let [first, second, _] = cluster.members() else { unreachable!() };

@@ -6,7 +6,7 @@
 //! # #[tokio::main]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let cluster = testing::cluster_with(3, |n, builder| {
-//!     builder.handlers(ifrit::Handlers::new().on_request(move |_, _| async move { Ok(format!("I am {n}")) }))
+//!     builder.handlers(ifrit::Handlers::new().on_request(move |_, _| async move { Ok(format!("I am {n}")) }).concurrency(64))
 //! })
 //! .await?;
 //! let [first, second, _] = cluster.members() else { unreachable!() };

@@ -13,7 +13,8 @@
 #![expect(clippy::disallowed_methods, reason = "this program reads the clocks")]
 
 use ifrit_node::{
-    Code, Event, Member, Node, NodeConfig, NodeEvent, NodeInput, NodeOutput, StreamEvent, Topic,
+    Code, Event, Member, Node, NodeConfig, NodeEvent, NodeInput, NodeOutput, Received, Sent,
+    StreamError, StreamEvent, StreamId, Topic,
     ifrit_core::{
         ClusterId, MemberId, Mono, Now, certificate::Grant, crypto::Signer, params::ClusterSpec,
         view::State,
@@ -21,6 +22,7 @@ use ifrit_node::{
     pki::{Authority, Identity, generate_key, random},
 };
 use std::{
+    collections::BTreeMap,
     net::{SocketAddr, UdpSocket},
     thread,
     time::{Duration, Instant, SystemTime},
@@ -30,6 +32,7 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 
 const YEAR: Duration = Duration::from_hours(365 * 24);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+const UPLOAD_CHUNKS: usize = 2;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn main() -> Result<(), Error> {
@@ -83,6 +86,8 @@ struct EventLoop {
     clock: Clock,
     /// Number of replies to this member's greetings.
     replies: usize,
+    /// Number of chunks that each outgoing stream has yet to send.
+    uploads: BTreeMap<StreamId, usize>,
     has_stopped: bool,
 }
 
@@ -96,8 +101,9 @@ impl EventLoop {
         config.seeds = seed.iter().map(SocketAddr::to_string).collect();
         // QUIC measures time in `Instant`s, so the node needs the origin of the monotonic clock.
         let mut node = Node::new(config, clock.origin, clock.now())?;
+        // A topic accepts requests once it has a limit. Further requests wait in the node.
         node.requests(clock.now()).set_handler_concurrency(Topic::default(), 64);
-        Ok(Self { node, socket, clock, replies: 0, has_stopped: false })
+        Ok(Self { node, socket, clock, replies: 0, uploads: BTreeMap::new(), has_stopped: false })
     }
 
     fn leave_after_a_crash(&mut self) -> Result<(), Error> {
@@ -172,6 +178,9 @@ impl EventLoop {
                 // `send` returns an id, and exactly one `Reply` with that id follows.
                 if let Event::Up { member } = *event {
                     self.node.requests(now).send(member.id, "hello".into(), REQUEST_TIMEOUT);
+
+                    let stream = self.node.open_stream(now, member.id, REQUEST_TIMEOUT);
+                    self.uploads.insert(stream, UPLOAD_CHUNKS);
                 }
             }
 
@@ -187,16 +196,61 @@ impl EventLoop {
                 }
             }
 
-            // This program accepts no streams. It must close them, or the peer keeps waiting.
-            NodeEvent::Stream(StreamEvent::Incoming { id, .. }) => {
-                self.node.stream(now, id).stop(Code::NoHandler);
-                self.node.stream(now, id).reset(Code::NoHandler);
-            }
-
+            NodeEvent::Stream(event) => self.on_stream(event, now),
             NodeEvent::Unreported(mistake) => eprintln!("{me}: bug in the event loop: {mistake}"),
             NodeEvent::Stopped => self.has_stopped = true,
             _ => {}
         }
+    }
+
+    fn on_stream(&mut self, event: StreamEvent, now: Now) {
+        let (id, result) = match event {
+            StreamEvent::Connected { id, result } => {
+                (id, result.and_then(|()| self.write(id, now)))
+            }
+            StreamEvent::Writable { id } => (id, self.write(id, now)),
+            // The recipient has nothing to send, so it finishes its half at once.
+            StreamEvent::Incoming { id, .. } => {
+                (id, self.node.stream(now, id).finish().and_then(|()| self.read(id, now)))
+            }
+            StreamEvent::Readable { id } => (id, self.read(id, now)),
+            StreamEvent::Delivered { id, result } => (id, result),
+            StreamEvent::Evicted { id } => (id, Err(StreamError::Busy)),
+            StreamEvent::Ended { id, reason } => (id, Err(reason)),
+            _ => return,
+        };
+
+        // Close both halves, or the peer keeps waiting. That is also how to refuse a stream.
+        if let Err(error) = result {
+            println!("a stream has failed: {error}");
+            self.uploads.remove(&id);
+            self.node.stream(now, id).stop(Code::Dropped);
+            self.node.stream(now, id).reset(Code::Dropped);
+        }
+    }
+
+    /// Sends until the peer applies back-pressure. `Writable` follows in that case.
+    fn write(&mut self, id: StreamId, now: Now) -> Result<(), StreamError> {
+        let mut stream = self.node.stream(now, id);
+        while let Some(chunks) = self.uploads.get_mut(&id)
+            && stream.flush()? != Sent::Pending
+        {
+            if *chunks == 0 {
+                self.uploads.remove(&id);
+                return stream.finish();
+            }
+            *chunks -= 1;
+            _ = stream.send(vec![0; 100_000].into())?;
+        }
+        Ok(())
+    }
+
+    /// Receives until no message is left. `Readable` follows when there is more.
+    fn read(&mut self, id: StreamId, now: Now) -> Result<(), StreamError> {
+        while let Received::Message(chunk) = self.node.stream(now, id).recv()? {
+            println!("{}: got {} bytes", self.name(self.node.view().me()), chunk.len());
+        }
+        Ok(())
     }
 
     fn has_seen_a_crash(&self) -> bool {

@@ -7,11 +7,9 @@ pub use crate::{
         BROADCAST_BURST, BROADCAST_GENERATIONS_MAX, BROADCAST_OVERHEAD, DIAL_PROBE_TIMEOUT,
         DIAL_PROBES, FIRST_CHECK_IN_DELAY_MAX, LINK_WINDOW, LOG_INTERVAL, LogThrottle,
         REQUEST_TIMEOUT_MAX, REQUESTS_PER_PEER, SEND_WINDOW, STREAM_WINDOW, STREAM_WINDOW_MAX,
-        STREAMS_PER_PEER, STREAMS_TOTAL,
-        fair::{Budget, RoundRobin},
-        rate::KeyedRateLimiter,
+        STREAMS_PER_PEER, STREAMS_TOTAL, fair::Budget, rate::KeyedRateLimiter,
     },
-    node::{LEAVE_MARGIN, tap::Tap},
+    node::{LEAVE_MARGIN, owners::Candidates, tap::Tap},
     pki::{
         authority::{CSR_MAX, ROOT_VALIDITY, SERVICE_NAME, backdated},
         identity::{fill_random, pkcs8},

@@ -38,6 +38,7 @@ async fn service<R: Runtime>(builder: Builder<R>) -> Result<Client, StartError> 
                 tokio::time::sleep(Duration::from_millis(30)).await;
                 if body == "fail" { Err(Failure::new(400, "as requested")) } else { Ok(body) }
             })
+            .concurrency(8192)
             .on_gossip(|_, content| async { Ok(content) })
             .on_stream(|_, mut stream| async move {
                 while let Some(message) = stream.recv().await? {

@@ -35,8 +35,8 @@ fn receivers(world: &mut World) -> usize {
 /// Sends a broadcast from `author` and returns the time until all members have received it.
 fn broadcast(world: &mut World, author: usize, body: &[u8]) -> Duration {
     let since = world.now();
-    let result = world.with_node(author, |node, now| node.broadcast(now, body));
-    result.expect("author is running").expect("broadcast is within the limits");
+    let id = world.with_node(author, |node, now| node.broadcast(now, body.to_vec().into()));
+    id.expect("author is running");
     let mut received = 0;
     while received < MEMBERS - 1 {
         world.run_for(Duration::from_millis(1));

@@ -99,7 +99,7 @@ impl Case {
 
         match self.limit {
             Some(limit) if self.upload == 0 => handlers.concurrency(limit),
-            _ => handlers,
+            _ => handlers.concurrency(usize::MAX),
         }
     }
 

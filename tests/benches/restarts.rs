@@ -60,7 +60,7 @@ async fn measure<R: Runtime>(name: &str, runtime: R, starts: usize, tasks: impl 
     let [first, second] = identities();
     let server = Builder::new(runtime.clone())
         .identity(first)
-        .handlers(Handlers::new().on_request(|_, body| async { Ok(body) }));
+        .handlers(Handlers::new().on_request(|_, body| async { Ok(body) }).concurrency(8192));
     let server = server.start().await.unwrap();
     let dir = tempfile::tempdir().unwrap();
     save_identity(&second, dir.path()).unwrap();

@@ -10,7 +10,9 @@ pub(crate) async fn members_connect_over_ipv6<D: Driver>() {
     for _ in 0..3 {
         let echo = |_from, body| async move { Ok(body) };
         let member = cluster
-            .add::<D>(|builder| builder.bind(any_port).handlers(Handlers::new().on_request(echo)))
+            .add::<D>(|builder| {
+                builder.bind(any_port).handlers(Handlers::new().on_request(echo).concurrency(8192))
+            })
             .await;
         assert!(member.local_addr().is_ipv6());
     }

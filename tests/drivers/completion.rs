@@ -37,14 +37,16 @@ pub(crate) async fn leave_waits_for_running_handlers<D: Driver>() {
     let mut cluster = Cluster::joined::<D>(2).await;
     let (server, client) = (cluster.members.remove(1), &cluster.members[0]);
     let ((started, has_started), (release, released)) = (bounded(1), bounded::<()>(1));
-    let handlers = Handlers::for_topic("slow").on_request(move |_, _| {
-        let (started, released) = (started.clone(), released.clone());
-        async move {
-            _ = started.send(()).await;
-            _ = released.recv().await;
-            Ok(vec![7; REQUEST_MAX])
-        }
-    });
+    let handlers = Handlers::for_topic("slow")
+        .on_request(move |_, _| {
+            let (started, released) = (started.clone(), released.clone());
+            async move {
+                _ = started.send(()).await;
+                _ = released.recv().await;
+                Ok(vec![7; REQUEST_MAX])
+            }
+        })
+        .concurrency(8192);
     server.register(handlers).await.expect("name is free");
     let (id, slow) = (server.id(), client.topic("slow").expect("name is valid"));
     let leave = async {
@@ -96,10 +98,12 @@ pub(crate) async fn unfinished_work_omits_messages_that_were_handled<D: Driver>(
 pub(crate) async fn handler_that_leaves_runs_to_its_end_and_responds<D: Driver>() {
     let mut cluster = Cluster::joined::<D>(2).await;
     let (server, client) = (cluster.members.remove(1), &cluster.members[0]);
-    let handlers = Handlers::new().on_request(|context, _| async move {
-        let left = context.client()?.leave().drain_timeout(Duration::from_secs(60)).await;
-        Ok(format!("{left:?}"))
-    });
+    let handlers = Handlers::new()
+        .on_request(|context, _| async move {
+            let left = context.client()?.leave().drain_timeout(Duration::from_secs(60)).await;
+            Ok(format!("{left:?}"))
+        })
+        .concurrency(8192);
     server.register(handlers).await.expect("name is free");
     let id = server.id();
     assert_eq!(D::within("response", client.request(id, "")).await, Ok("Ok(())".into()));
@@ -113,10 +117,12 @@ pub(crate) async fn stop_reports_work_that_was_cut_off<D: Driver>() {
     let mut cluster = Cluster::joined::<D>(2).await;
     let (server, client) = (cluster.members.remove(1), &cluster.members[0]);
     let (started, has_started) = bounded(1);
-    let handlers = Handlers::new().on_request(move |_, _| {
-        _ = started.try_send(());
-        pending::<Result<Bytes, Failure>>()
-    });
+    let handlers = Handlers::new()
+        .on_request(move |_, _| {
+            _ = started.try_send(());
+            pending::<Result<Bytes, Failure>>()
+        })
+        .concurrency(8192);
     server.register(handlers).await.expect("name is free");
     let stop = async {
         has_started.recv().await.expect("handler starts");
@@ -142,7 +148,7 @@ pub(crate) async fn large_responses_are_never_dropped<D: Driver>() {
         async move { Ok(response) }
     };
     let server = cluster
-        .add::<D>(|builder| builder.handlers(Handlers::new().on_request(handler)))
+        .add::<D>(|builder| builder.handlers(Handlers::new().on_request(handler).concurrency(8192)))
         .await
         .id();
     cluster.converge::<D>().await;
@@ -174,14 +180,16 @@ pub(crate) async fn cancellation_drops_handler_and_frees_quota<D: Driver>() {
     let (client, server) = (&cluster.members[0], &cluster.members[1]);
     let count = ifrit_node::internals::REQUESTS_PER_PEER / 2;
     let ((started, has_started), (dropped, was_dropped)) = (bounded(count), bounded(count));
-    let handlers = Handlers::new().on_request(move |_, _| {
-        let signal = DropSignal(dropped.clone());
-        _ = started.try_send(());
-        async move {
-            let _signal = signal;
-            pending::<Result<Bytes, Failure>>().await
-        }
-    });
+    let handlers = Handlers::new()
+        .on_request(move |_, _| {
+            let signal = DropSignal(dropped.clone());
+            _ = started.try_send(());
+            async move {
+                let _signal = signal;
+                pending::<Result<Bytes, Failure>>().await
+            }
+        })
+        .concurrency(8192);
     server.register(handlers).await.expect("name is free");
     // Each round needs the whole quota. The last one goes to the local handler.
     for client in [client, client, server] {
@@ -311,8 +319,9 @@ pub(crate) async fn leave_that_is_overtaken_by_stop_fails<D: Driver>() {
 pub(crate) async fn forwarded_failure_does_not_claim_that_no_handler_ran<D: Driver>() {
     let mut cluster = Cluster::new();
     let proxy = |_, _| async { Err::<Bytes, _>(Failure::new(Code::Busy, "forwarded")) };
-    let member =
-        cluster.add::<D>(|builder| builder.handlers(Handlers::new().on_request(proxy))).await;
+    let member = cluster
+        .add::<D>(|builder| builder.handlers(Handlers::new().on_request(proxy).concurrency(8192)))
+        .await;
     assert!(member.request(member.id(), "").await.is_err_and(|error| error.may_have_run()));
     cluster.stop::<D>().await;
 }

@@ -14,12 +14,13 @@ use std::{net::UdpSocket, time::Duration};
 
 /// Returns handlers for `topic` that respond with the topic.
 fn component(topic: &'static str) -> Handlers {
-    Handlers::for_topic(topic).on_request(move |_, _| async move { Ok(topic) }).on_stream(
-        move |_, mut stream| async move {
+    Handlers::for_topic(topic)
+        .on_request(move |_, _| async move { Ok(topic) })
+        .concurrency(8192)
+        .on_stream(move |_, mut stream| async move {
             stream.send(topic).await?;
             Ok(stream.finish().await?)
-        },
-    )
+        })
 }
 
 pub(crate) async fn requests_and_streams_reach_the_named_handler<D: Driver>() {

@@ -120,7 +120,11 @@ pub(crate) async fn custom_event_loop_interoperates_with_drivers<D: Driver>() {
     let mut cluster = Cluster::new();
     for _ in 0..2 {
         let handler = |_, _| async { Ok(b"a member on a driver".to_vec()) };
-        cluster.add::<D>(|builder| builder.handlers(Handlers::new().on_request(handler))).await;
+        cluster
+            .add::<D>(|builder| {
+                builder.handlers(Handlers::new().on_request(handler).concurrency(8192))
+            })
+            .await;
     }
     let index = cluster.enrol();
     let dir = cluster.dirs[index].path().to_owned();

@@ -120,10 +120,13 @@ fn smol_handlers_run_on_the_executor_of_the_application() {
         let (executor, thread) =
             (std::sync::Arc::new(smol::Executor::new()), std::thread::current().id());
         let builder = ifrit_smol::builder_on(executor.clone()).single_runtime(is_single_runtime);
-        let builder =
-            builder.identity(Cluster::new().identity()).handlers(Handlers::new().on_request(
-                move |_, _| async move { Ok(format!("{}", std::thread::current().id() == thread)) },
-            ));
+        let builder = builder.identity(Cluster::new().identity()).handlers(
+            Handlers::new()
+                .on_request(move |_, _| async move {
+                    Ok(format!("{}", std::thread::current().id() == thread))
+                })
+                .concurrency(8192),
+        );
         smol::block_on(executor.run(async {
             let me = builder.start().await.expect("member starts");
             me.joined().await.expect("member is running");

@@ -74,8 +74,9 @@ pub(crate) async fn request_to_self_behaves_like_remote_request<D: Driver>() {
             _ => std::future::pending().await,
         }
     };
-    let one =
-        cluster.add::<D>(|builder| builder.handlers(Handlers::new().on_request(handler))).await;
+    let one = cluster
+        .add::<D>(|builder| builder.handlers(Handlers::new().on_request(handler).concurrency(8192)))
+        .await;
     let (id, second) = (one.id(), Duration::from_secs(1));
     assert_eq!(one.request(id, "who").await, Ok(format!("{id} asks {id}").into()));
     let Err(CallError::Remote(Failure { text, .. })) = one.request(id, "number").await else {
@@ -94,7 +95,11 @@ pub(crate) async fn members_agree_on_key_owners<D: Driver>() {
         Ok(context.client()?.snapshot().owns(key).to_string())
     };
     for _ in 0..4 {
-        cluster.add::<D>(|builder| builder.handlers(Handlers::new().on_request(handler))).await;
+        cluster
+            .add::<D>(|builder| {
+                builder.handlers(Handlers::new().on_request(handler).concurrency(8192))
+            })
+            .await;
     }
     cluster.converge::<D>().await;
     let mut owners = BTreeMap::new();
@@ -136,7 +141,9 @@ pub(crate) async fn request_each_returns_per_member_results<D: Driver>() {
         };
         cluster
             .add::<D>(|builder| {
-                builder.tag("number", n.to_string()).handlers(Handlers::new().on_request(handler))
+                builder
+                    .tag("number", n.to_string())
+                    .handlers(Handlers::new().on_request(handler).concurrency(8192))
             })
             .await;
     }

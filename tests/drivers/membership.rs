@@ -37,9 +37,13 @@ async fn wait_for_event<D: Driver>(
 async fn add_echo_member<D: Driver>(cluster: &mut Cluster) -> Client {
     cluster
         .add::<D>(|builder| {
-            builder.handlers(Handlers::new().on_request(|context, body| async move {
-                Ok([context.from.to_string().as_bytes(), b" ", &body[..]].concat())
-            }))
+            builder.handlers(
+                Handlers::new()
+                    .on_request(|context, body| async move {
+                        Ok([context.from.to_string().as_bytes(), b" ", &body[..]].concat())
+                    })
+                    .concurrency(8192),
+            )
         })
         .await
 }
@@ -113,8 +117,11 @@ pub(crate) async fn request_handler_panic_is_isolated<D: Driver>() {
         assert!(body != "panic", "intentional panic");
         Ok(body)
     };
-    let panicking =
-        cluster.add::<D>(|builder| builder.handlers(Handlers::new().on_request(panicking))).await;
+    let panicking = cluster
+        .add::<D>(|builder| {
+            builder.handlers(Handlers::new().on_request(panicking).concurrency(8192))
+        })
+        .await;
     let client = cluster.add::<D>(|builder| builder).await;
     cluster.converge::<D>().await;
     let response = D::within("response", client.request(panicking.id(), "panic")).await;
@@ -140,11 +147,9 @@ pub(crate) async fn requests_to_a_busy_member_wait_and_it_stays_live<D: Driver>(
         }
     };
 
-    // One sender gets a third of the handlers.
     let mut limits = Limits::default();
-    limits.handlers = 9;
     limits.handler_timeout = Duration::MAX;
-    let handlers = Handlers::new().on_request(slow);
+    let handlers = Handlers::new().on_request(slow).concurrency(3);
     let busy = cluster.add::<D>(|builder| builder.handlers(handlers).limits(limits)).await;
     let client = cluster.add::<D>(|builder| builder).await;
     cluster.converge::<D>().await;
@@ -197,7 +202,11 @@ pub(crate) async fn ten_thousand_concurrent_requests_succeed<D: Driver>() {
     let mut cluster = Cluster::new();
     let echo = |_, body| async move { Ok(body) };
     for _ in 0..3 {
-        cluster.add::<D>(|builder| builder.handlers(Handlers::new().on_request(echo))).await;
+        cluster
+            .add::<D>(|builder| {
+                builder.handlers(Handlers::new().on_request(echo).concurrency(8192))
+            })
+            .await;
     }
     cluster.converge::<D>().await;
     let (client, others) = cluster.members.split_first().expect("cluster has three members");
@@ -221,11 +230,10 @@ pub(crate) async fn dropped_requests_are_all_cancelled<D: Driver>() {
             _ => Ok(body),
         }
     };
-    // Lift the handler limits so that only the sender's limit applies.
-    let mut limits = Limits::default();
-    limits.handlers = usize::MAX;
     let stuck = cluster
-        .add::<D>(|builder| builder.handlers(Handlers::new().on_request(stuck)).limits(limits))
+        .add::<D>(|builder| {
+            builder.handlers(Handlers::new().on_request(stuck).concurrency(usize::MAX))
+        })
         .await;
     let client = cluster.add::<D>(|builder| builder).await;
     cluster.converge::<D>().await;

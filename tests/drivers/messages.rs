@@ -62,7 +62,9 @@ pub(crate) async fn slow_message_handler_blocks_sender_but_not_requests<D: Drive
     let sender = cluster.add::<D>(|builder| builder).await;
     let recipient = cluster
         .add::<D>(|builder| {
-            builder.handlers(Handlers::new().on_request(|_, body| async { Ok(body) }))
+            builder.handlers(
+                Handlers::new().on_request(|_, body| async { Ok(body) }).concurrency(8192),
+            )
         })
         .await;
     cluster.converge::<D>().await;

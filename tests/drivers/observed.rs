@@ -74,7 +74,9 @@ pub(crate) async fn log_lines_identify_member<D: Driver>() {
         };
         cluster
             .add::<D>(|builder| {
-                builder.declared_name(name).handlers(Handlers::new().on_request(handler))
+                builder
+                    .declared_name(name)
+                    .handlers(Handlers::new().on_request(handler).concurrency(8192))
             })
             .await;
     }

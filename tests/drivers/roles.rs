@@ -22,10 +22,14 @@ pub(crate) async fn attested_roles_authorise_requests_and_select_owners<D: Drive
             .tags([("role", "admin")])
             .declared_name("admin-1")
             .renew(name != "admin")
-            .handlers(Handlers::new().on_request(|context, body| async move {
-                context.require_role("admin")?;
-                Ok(body)
-            }));
+            .handlers(
+                Handlers::new()
+                    .on_request(|context, body| async move {
+                        context.require_role("admin")?;
+                        Ok(body)
+                    })
+                    .concurrency(8192),
+            );
         builder.start().await.expect("enrolment succeeds")
     };
     let liar = start("liar", Grant::default()).await;

@@ -31,6 +31,7 @@ async fn echo<R: Runtime>(builder: Builder<R>) -> Result<Client, StartError> {
                     tokio::time::sleep(Duration::from_millis(30)).await;
                     Ok(body)
                 })
+                .concurrency(8192)
                 .on_stream(|_, mut stream| async move {
                     while let Some(message) = stream.recv().await? {
                         stream.send(message).await?;
@@ -556,7 +557,7 @@ fn interval_of_a_busy_member_keeps_to_the_simulated_clock() {
 
     let mut net = crate::simulation(1);
     let start = |builder: Builder<Virtual>| async {
-        let handlers = Handlers::new().on_request(|_, body| async { Ok(body) });
+        let handlers = Handlers::new().on_request(|_, body| async { Ok(body) }).concurrency(8192);
         let client = builder.handlers(handlers).start().await?;
         Ok::<_, StartError>((client, tokio::runtime::Handle::current()))
     };
@@ -614,7 +615,7 @@ fn unannounced_member_is_unknown_until_its_handlers_are_registered() {
 
     let id = late.id();
     net.run(async {
-        let handlers = Handlers::new().on_request(|_, body| async { Ok(body) });
+        let handlers = Handlers::new().on_request(|_, body| async { Ok(body) }).concurrency(8192);
         late.register(handlers).await.expect("the topic is free");
         late.announce().await.expect("member is running");
 

@@ -35,8 +35,14 @@ impl Net {
     }
 
     fn broadcast(&mut self, member: usize, bytes: &[u8]) -> u64 {
-        let result = self.world.with_node(member, |node, now| node.broadcast(now, bytes));
-        result.expect("member is running").expect("broadcast is within the limits")
+        self.world.with_node(member, |node, now| node.broadcast(now, bytes.to_vec().into()));
+        self.events[member].extend(self.world.take_node_events(member));
+
+        let is_outcome = |event: &mut NodeEvent| matches!(event, NodeEvent::Published { .. });
+        match self.events[member].extract_if(.., is_outcome).next() {
+            Some(NodeEvent::Published { result: Ok(sequence), .. }) => sequence,
+            outcome => panic!("the broadcast should be within the limits: {outcome:?}"),
+        }
     }
 
     fn run(&mut self, span: Duration) {

@@ -220,12 +220,13 @@ fn joined(net: &mut Simulation, count: usize) -> Vec<Client> {
     let members = net.start(count, |builder| {
         builder
             .handlers(
-                Handlers::new().on_request(|_, _| pending::<Result<Bytes, Failure>>()).on_stream(
-                    |_, stream| async move {
+                Handlers::new()
+                    .on_request(|_, _| pending::<Result<Bytes, Failure>>())
+                    .concurrency(8192)
+                    .on_stream(|_, stream| async move {
                         let _open = stream;
                         pending().await
-                    },
-                ),
+                    }),
             )
             .start()
     });
@@ -355,7 +356,11 @@ fn streams_and_requests_fail_when_their_peer_is_down() {
 fn panic_in_handler(net: &mut Simulation) {
     let members = net.start(1, |builder| {
         builder
-            .handlers(Handlers::new().on_request(|_, body: Bytes| async move { Ok(vec![body[0]]) }))
+            .handlers(
+                Handlers::new()
+                    .on_request(|_, body: Bytes| async move { Ok(vec![body[0]]) })
+                    .concurrency(8192),
+            )
             .start()
     });
     assert!(net.run(members[0].request(members[0].id(), "")).is_err());

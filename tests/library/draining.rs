@@ -15,7 +15,10 @@ const SECOND: Duration = Duration::from_secs(1);
 const MILLISECOND: Duration = Duration::from_millis(1);
 
 async fn member(builder: Builder<Virtual>) -> Result<Client, StartError> {
-    builder.handlers(Handlers::new().on_request(|_, _| async { Ok("") })).start().await
+    builder
+        .handlers(Handlers::new().on_request(|_, _| async { Ok("") }).concurrency(8192))
+        .start()
+        .await
 }
 
 fn cluster(seed: u64, count: usize) -> (Simulation, Vec<Client>) {

@@ -50,13 +50,14 @@ fn pair(handlers: fn() -> Handlers) -> (Simulation, Client, Client) {
 #[test]
 fn stream_of_small_messages_does_not_starve_a_large_response() {
     let (mut net, me, peer) = pair(|| {
-        Handlers::new().on_request(|_, _| async { Ok(vec![7; REQUEST_MAX / 10]) }).on_stream(
-            |_, mut stream| async move {
+        Handlers::new()
+            .on_request(|_, _| async { Ok(vec![7; REQUEST_MAX / 10]) })
+            .concurrency(8192)
+            .on_stream(|_, mut stream| async move {
                 loop {
                     stream.send(Bytes::from_static(&[7; 4096])).await?;
                 }
-            },
-        )
+            })
     });
     // Loss keeps the congestion window below the send window.
     net.set_loss(0.01);
@@ -203,6 +204,7 @@ fn calls_to_the_local_member_do_not_prolong_a_stop() {
                 let me = context.client()?;
                 Ok(me.request(me.id(), "nested").await?)
             })
+            .concurrency(8192)
             .on_stream(|_, _| async {
                 sleep(HANDLING_TIME).await;
                 Ok(())
@@ -233,15 +235,19 @@ fn calls_to_the_local_member_do_not_prolong_a_stop() {
 #[test]
 fn task_that_serves_a_peer_can_call_the_local_member_during_a_stop() {
     let (mut net, me, peer) = pair(|| {
-        Handlers::new().on_request(|context, body| async move {
-            if body == "nested" {
-                return Ok(body);
-            }
+        Handlers::new()
+            .on_request(|context, body| async move {
+                if body == "nested" {
+                    return Ok(body);
+                }
 
-            let me = context.client()?;
-            me.stopping().await;
-            Ok(tokio::spawn(async move { me.request(me.id(), "nested").await }).await.unwrap()?)
-        })
+                let me = context.client()?;
+                me.stopping().await;
+                Ok(tokio::spawn(async move { me.request(me.id(), "nested").await })
+                    .await
+                    .unwrap()?)
+            })
+            .concurrency(8192)
     });
 
     let stop = async {
@@ -255,10 +261,12 @@ fn task_that_serves_a_peer_can_call_the_local_member_during_a_stop() {
 #[test]
 fn uploads_on_a_lossy_path_do_not_hold_up_small_requests() {
     let (mut net, me, peer) = pair(|| {
-        Handlers::new().on_request(|_, _| async { Ok("") }).on_stream(|_, mut stream| async move {
-            while stream.recv().await?.is_some() {}
-            Ok(())
-        })
+        Handlers::new().on_request(|_, _| async { Ok("") }).concurrency(8192).on_stream(
+            |_, mut stream| async move {
+                while stream.recv().await?.is_some() {}
+                Ok(())
+            },
+        )
     });
     net.set_loss(0.02);
 

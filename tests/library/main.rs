@@ -2,6 +2,7 @@
 
 mod app;
 mod broadcast;
+mod calls;
 mod congestion;
 mod current;
 mod diagnosis;
@@ -12,6 +13,7 @@ mod load;
 mod lookups;
 mod overload;
 mod paths;
+mod permits;
 mod promises;
 mod restarts;
 mod roles;

@@ -2,7 +2,7 @@
 
 use futures_util::{
     FutureExt,
-    future::{join, join_all, pending, select},
+    future::{join, join_all, pending, select_all},
 };
 use ifrit_driver::{
     Bytes, Client, Code, Failure, Handlers, Limits, MemberId,
@@ -11,7 +11,6 @@ use ifrit_driver::{
 use ifrit_node::ProblemKind;
 use ifrit_sim::app::Simulation;
 use std::{
-    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -37,7 +36,8 @@ fn cluster(
     net.set_delay(delay, delay);
 
     let members = net.start(count, move |builder| {
-        let echo = Handlers::for_topic("echo").on_request(|_, body| async { Ok(body) });
+        let echo =
+            Handlers::for_topic("echo").on_request(|_, body| async { Ok(body) }).concurrency(8192);
         builder.handlers(handlers()).handlers(echo).start()
     });
     net.run_for(SECOND * 5);
@@ -46,20 +46,17 @@ fn cluster(
 
 /// Returns a handler that completes about 20 requests a second, and says so.
 fn slow_handler() -> Handlers {
-    unlimited_slow_handler().concurrency(2)
-}
-
-/// Returns the same handler without a concurrency limit. Its queue is invisible to the library.
-fn unlimited_slow_handler() -> Handlers {
     let permits = Arc::new(Semaphore::new(2));
-    Handlers::new().on_request(move |_, _| {
-        let permits = permits.clone();
-        async move {
-            let _permit = permits.acquire().await?;
-            sleep(MILLISECOND * 98).await;
-            Ok("")
-        }
-    })
+    Handlers::new()
+        .on_request(move |_, _| {
+            let permits = permits.clone();
+            async move {
+                let _permit = permits.acquire().await?;
+                sleep(MILLISECOND * 98).await;
+                Ok("")
+            }
+        })
+        .concurrency(2)
 }
 
 fn limit_outgoing(net: &mut Simulation, member: &Client, limit: usize) {
@@ -108,7 +105,9 @@ fn overloaded_link_keeps_its_throughput() {
         let response = Bytes::from(vec![0; if is_download { SIZE } else { 0 }]);
         let (mut net, members) = cluster(2, 20, move || {
             let response = response.clone();
-            Handlers::new().on_request(move |_, _| std::future::ready(Ok(response.clone())))
+            Handlers::new()
+                .on_request(move |_, _| std::future::ready(Ok(response.clone())))
+                .concurrency(8192)
         });
         net.set_member_bandwidth(usize::from(is_download), Some(10 * SIZE as u64));
 
@@ -140,7 +139,7 @@ fn uplink_to_many_members_keeps_its_throughput() {
     const SIZE: usize = 64 * 1024;
 
     let (mut net, members) =
-        cluster(13, 20, || Handlers::new().on_request(|_, _| async { Ok("") }));
+        cluster(13, 20, || Handlers::new().on_request(|_, _| async { Ok("") }).concurrency(8192));
     net.set_member_bandwidth(0, Some(4 * SIZE as u64));
     limit_outgoing(&mut net, &members[0], 2);
 
@@ -163,8 +162,9 @@ fn overload_uplink(
     capacity: u32,
     seconds: u32,
 ) -> Vec<Result<Bytes, CallError>> {
-    let (mut net, members) =
-        cluster(1 + recipients, 20, || Handlers::new().on_request(|_, _| async { Ok("") }));
+    let (mut net, members) = cluster(1 + recipients, 20, || {
+        Handlers::new().on_request(|_, _| async { Ok("") }).concurrency(8192)
+    });
     net.set_member_bandwidth(0, Some(u64::from(capacity) * size as u64));
     limit_outgoing(&mut net, &members[0], 2);
 
@@ -194,10 +194,12 @@ fn recipient_that_ignores_some_requests_does_not_get_others_shed() {
     // The recipient of the marked bodies ignores every fourth.
     let (mut net, members) = cluster(7, 20, || {
         let calls = Arc::new(AtomicUsize::new(0));
-        Handlers::new().on_request(move |_, body| {
-            let hangs = body[0] == 1 && calls.fetch_add(1, Ordering::Relaxed) % 4 == 3;
-            async move { if hangs { pending().await } else { Ok("") } }
-        })
+        Handlers::new()
+            .on_request(move |_, body| {
+                let hangs = body[0] == 1 && calls.fetch_add(1, Ordering::Relaxed) % 4 == 3;
+                async move { if hangs { pending().await } else { Ok("") } }
+            })
+            .concurrency(8192)
     });
     let (me, healthy, faulty) = (&members[0], &members[2..], &members[1..2]);
     let (plain, marked) = (Bytes::from(vec![0; SIZE]), Bytes::from(vec![1; SIZE]));
@@ -216,7 +218,9 @@ fn recipient_that_ignores_some_requests_does_not_get_others_shed() {
 #[test]
 fn packet_loss_is_not_taken_for_a_shared_bottleneck() {
     let (mut net, members) = cluster(5, 40, || {
-        Handlers::new().on_request(|_, body| async move { Ok(vec![0; 4000 - body.len()]) })
+        Handlers::new()
+            .on_request(|_, body| async move { Ok(vec![0; 4000 - body.len()]) })
+            .concurrency(8192)
     });
     net.set_loss(0.05);
 
@@ -237,8 +241,9 @@ fn packet_loss_is_not_taken_for_a_shared_bottleneck() {
 fn members_on_narrow_links_shed_no_requests_to_others() {
     const SIZE: usize = 64 * 1024;
 
-    let (mut net, members) =
-        cluster(4, 20, || Handlers::new().on_request(|_, _| async { Ok(vec![0; SIZE]) }));
+    let (mut net, members) = cluster(4, 20, || {
+        Handlers::new().on_request(|_, _| async { Ok(vec![0; SIZE]) }).concurrency(8192)
+    });
     for narrow in [2, 3] {
         net.set_member_bandwidth(narrow, Some(SIZE as u64 / 3));
     }
@@ -292,32 +297,17 @@ fn slight_overload_times_nothing_out() {
 }
 
 #[test]
-fn overload_without_a_limit_is_reported_and_not_shed() {
-    let (mut net, members) = cluster(2, 20, unlimited_slow_handler);
-    let mut load = |rate| {
-        let results = net.run(offer(&members[0], members[1].id(), &Bytes::new(), rate));
-        assert!(!results.contains(&Err(CallError::Busy)));
-        [&members[0], &members[1]].map(|member| problems(&mut net, member))
-    };
-
-    for _ in 0..2 {
-        assert_eq!(load(40), [[ProblemKind::OutgoingTimeouts], [ProblemKind::IncomingTimeouts]]);
-        assert_eq!(load(10), [[], []]);
-    }
-}
-
-#[test]
-fn hedged_requests_are_not_reported() {
-    let (mut net, members) = cluster(3, 20, slow_handler);
-    let request = |to: usize| members[0].request(members[to].id(), "");
-
+fn requests_to_three_replicas_are_not_reported() {
+    let (mut net, members) = cluster(4, 20, slow_handler);
     for round in 0..200 {
-        let (first, second) = (request(1 + round % 2), request(2 - round % 2));
-        let hedge = async {
-            sleep(MILLISECOND * 50).await;
-            second.await
-        };
-        assert!(net.run(select(pin!(first), pin!(hedge))).factor_first().0.is_ok());
+        let replicas = (0..3).map(|n| {
+            let request = members[0].request(members[1 + (round + n) % 3].id(), "");
+            Box::pin(async move {
+                sleep(MILLISECOND * 25 * n as u32).await;
+                request.await
+            })
+        });
+        assert!(net.run(select_all(replicas)).0.is_ok());
     }
     assert!(members.iter().all(|member| problems(&mut net, member).is_empty()));
 }
@@ -418,10 +408,12 @@ fn large_uploads_keep_their_throughput_after_the_recipient_has_run_out_of_memory
     // The handler stalls at first, so that the recipient makes requests wait with their bodies.
     let (mut net, members) = cluster(2, 20, || {
         let calls = Arc::new(AtomicUsize::new(0));
-        Handlers::new().on_request(move |_, _| {
-            let stalls = calls.fetch_add(1, Ordering::Relaxed) < 30;
-            sleep(SECOND * 4 * u32::from(stalls)).map(|()| Ok(""))
-        })
+        Handlers::new()
+            .on_request(move |_, _| {
+                let stalls = calls.fetch_add(1, Ordering::Relaxed) < 30;
+                sleep(SECOND * 4 * u32::from(stalls)).map(|()| Ok(""))
+            })
+            .concurrency(8192)
     });
     net.set_member_bandwidth(0, Some(8 * SIZE as u64));
 
@@ -494,7 +486,7 @@ fn permits_return_when_callers_cancel_or_crash_during_a_download() {
 #[test]
 fn uplink_to_many_members_keeps_some_throughput_without_a_limit() {
     let (mut net, members) =
-        cluster(13, 10, || Handlers::new().on_request(|_, _| async { Ok("") }));
+        cluster(13, 10, || Handlers::new().on_request(|_, _| async { Ok("") }).concurrency(8192));
     net.set_member_bandwidth(0, Some(530_000));
 
     let results = net.run(offer_to_all(&members[0], &members[1..], &vec![0; 50_000].into(), 20));
@@ -541,8 +533,9 @@ fn limit_without_a_request_handler_is_refused() {
 
 #[test]
 fn abandoned_response_is_not_sent() {
-    let (mut net, members) =
-        cluster(2, 2, || Handlers::new().on_request(|_, _| async { Ok(vec![0; 250_000]) }));
+    let (mut net, members) = cluster(2, 2, || {
+        Handlers::new().on_request(|_, _| async { Ok(vec![0; 250_000]) }).concurrency(8192)
+    });
     net.set_member_bandwidth(1, Some(100_000));
     let received = |net: &mut Simulation| {
         net.run(members[0].diagnostics().sample()).unwrap().node.transport.bytes_in
@@ -582,10 +575,13 @@ fn senders_share_an_overloaded_handler() {
 fn hanging_requests_and_outages_shed_nothing() {
     let (mut net, members) = cluster(2, 20, || {
         let calls = Arc::new(AtomicUsize::new(0));
-        Handlers::new().on_request(move |_, body| {
-            let hangs = calls.fetch_add(1, Ordering::Relaxed).is_multiple_of(10) && body.is_empty();
-            async move { if hangs { pending().await } else { Ok("") } }
-        })
+        Handlers::new()
+            .on_request(move |_, body| {
+                let hangs =
+                    calls.fetch_add(1, Ordering::Relaxed).is_multiple_of(10) && body.is_empty();
+                async move { if hangs { pending().await } else { Ok("") } }
+            })
+            .concurrency(8192)
     });
     let (me, to) = (&members[0], members[1].id());
 
@@ -604,9 +600,11 @@ fn hanging_requests_and_outages_shed_nothing() {
 #[test]
 fn timeout_on_a_quiet_flow_does_not_shed_the_next_burst() {
     let (mut net, members) = cluster(2, 100, || {
-        Handlers::new().on_request(|_, body| async move {
-            if body == "hang" { pending().await } else { Ok("") }
-        })
+        Handlers::new()
+            .on_request(
+                |_, body| async move { if body == "hang" { pending().await } else { Ok("") } },
+            )
+            .concurrency(8192)
     });
     let request = |body| members[0].request(members[1].id(), body).timeout(SECOND);
 
@@ -624,10 +622,12 @@ fn timeout_on_a_quiet_flow_does_not_shed_the_next_burst() {
 #[test]
 fn short_timeouts_do_not_shed_patient_requests() {
     let (mut net, members) = cluster(2, 20, || {
-        Handlers::new().on_request(|_, _| async {
-            sleep(MILLISECOND * 300).await;
-            Ok("")
-        })
+        Handlers::new()
+            .on_request(|_, _| async {
+                sleep(MILLISECOND * 300).await;
+                Ok("")
+            })
+            .concurrency(8192)
     });
 
     net.run(join_all((0..1000).map(async |number| {
@@ -666,10 +666,12 @@ fn periodic_batches_are_shed() {
 #[test]
 fn backlog_is_refused_when_its_recipient_leaves() {
     let (mut net, members) = cluster(3, 150, || {
-        Handlers::new().on_request(|_, _| async {
-            sleep(MILLISECOND * 200).await;
-            Ok("")
-        })
+        Handlers::new()
+            .on_request(|_, _| async {
+                sleep(MILLISECOND * 200).await;
+                Ok("")
+            })
+            .concurrency(8192)
     });
 
     let began = net.now();
@@ -695,8 +697,9 @@ fn wait_for_a_permit_does_not_count_against_the_handler_timeout() {
 
 #[test]
 fn request_that_times_out_in_a_queue_was_not_sent() {
-    let (mut net, members) =
-        cluster(2, 20, || Handlers::new().on_request(|_, _| pending::<Result<Bytes, _>>()));
+    let (mut net, members) = cluster(2, 20, || {
+        Handlers::new().on_request(|_, _| pending::<Result<Bytes, _>>()).concurrency(8192)
+    });
     let request = |timeout| members[0].request(members[1].id(), "").timeout(timeout);
 
     // One topic has at most 1,024 requests in flight.
@@ -723,6 +726,7 @@ fn requests_and_responses_fill_a_long_path() {
             let response = Bytes::from(vec![0; SIZE]);
             Handlers::new()
                 .on_request(move |_, body| std::future::ready(Ok(response.slice(body.len()..))))
+                .concurrency(8192)
         });
 
         let body = Bytes::from(vec![0; if is_download { 0 } else { SIZE }]);
@@ -823,15 +827,17 @@ fn handlers_that_reply_to_each_other_do_not_deadlock() {
 #[test]
 fn forwarded_failure_keeps_its_code() {
     let (mut net, members) = cluster(2, 2, || {
-        Handlers::new().on_request(|context, body| async move {
-            let me = context.client()?;
-            match &body[..] {
-                b"forward" => Ok(me.request(me.id(), "").await?),
-                b"busy" => Err(CallError::Busy.into()),
-                b"nowhere" => Ok(me.topic("nowhere")?.request(me.id(), "").await?),
-                _ => Err(Failure::new(404, "missing")),
-            }
-        })
+        Handlers::new()
+            .on_request(|context, body| async move {
+                let me = context.client()?;
+                match &body[..] {
+                    b"forward" => Ok(me.request(me.id(), "").await?),
+                    b"busy" => Err(CallError::Busy.into()),
+                    b"nowhere" => Ok(me.topic("nowhere")?.request(me.id(), "").await?),
+                    _ => Err(Failure::new(404, "missing")),
+                }
+            })
+            .concurrency(8192)
     });
     let mut request = |body| net.run(members[0].request(members[1].id(), body)).unwrap_err();
 

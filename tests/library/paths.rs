@@ -152,6 +152,7 @@ fn counting_handlers(received: &Arc<AtomicU64>) -> Handlers {
             by_requests.fetch_add(body.len() as u64, Relaxed);
             async { Ok("") }
         })
+        .concurrency(8192)
         .on_stream(move |_, mut stream| {
             let received = Arc::clone(&by_streams);
             async move {

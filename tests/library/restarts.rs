@@ -67,14 +67,16 @@ fn run_history(seed: u64) {
 }
 
 fn handlers(processed: Arc<Mutex<Vec<u64>>>, handling_time: Duration) -> Handlers {
-    Handlers::new().on_request(|_, body| async { Ok(body) }).on_broadcast(move |_, broadcast| {
-        let Broadcast::Message { sequence, .. } = broadcast else { panic!("{broadcast:?}") };
-        let processed = processed.clone();
-        async move {
-            sleep(handling_time).await;
-            processed.lock().expect("no handler has panicked").push(sequence);
-        }
-    })
+    Handlers::new().on_request(|_, body| async { Ok(body) }).concurrency(8192).on_broadcast(
+        move |_, broadcast| {
+            let Broadcast::Message { sequence, .. } = broadcast else { panic!("{broadcast:?}") };
+            let processed = processed.clone();
+            async move {
+                sleep(handling_time).await;
+                processed.lock().expect("no handler has panicked").push(sequence);
+            }
+        },
+    )
 }
 
 /// Sends the broadcasts over ten seconds, along with requests that keep the receiver's link in

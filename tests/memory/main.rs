@@ -84,14 +84,15 @@ async fn echo(builder: Builder<Virtual>) -> Result<Client, StartError> {
     limits.events = 8;
     limits.broadcast_bytes = 4096;
 
-    let handlers = Handlers::new().on_request(|_, body| async { Ok(body) }).on_stream(
-        |_, mut stream| async move {
+    let handlers = Handlers::new()
+        .on_request(|_, body| async { Ok(body) })
+        .concurrency(8192)
+        .on_stream(|_, mut stream| async move {
             while let Some(message) = stream.recv().await? {
                 stream.send(message).await?;
             }
             Ok(stream.finish().await?)
-        },
-    );
+        });
     builder.limits(limits).handlers(handlers).start().await
 }
 

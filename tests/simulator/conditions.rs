@@ -6,7 +6,11 @@ use std::time::Duration;
 
 fn start(net: &mut Simulation) -> Vec<Client> {
     let members = net.start(3, |builder| {
-        builder.handlers(Handlers::new().on_request(|_, _| async { Ok(Bytes::new()) })).start()
+        builder
+            .handlers(
+                Handlers::new().on_request(|_, _| async { Ok(Bytes::new()) }).concurrency(8192),
+            )
+            .start()
     });
     net.run_for(Duration::from_secs(10));
     members

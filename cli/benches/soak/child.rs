@@ -55,7 +55,8 @@ impl Child {
                 let handler = |context: Context, body| async move {
                     Ok(context.client()?.broadcast(body).await?.to_string())
                 };
-                let _client = member.start(Handlers::new().on_request(handler)).await;
+                let _client =
+                    member.start(Handlers::new().on_request(handler).concurrency(8192)).await;
                 std::future::pending().await
             }
             Self::Attacker(member) => member.attack().await,

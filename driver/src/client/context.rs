@@ -2,7 +2,7 @@
 
 use super::{CONDITION_PERIOD, Client, Shared, Stopped};
 use crate::driver::{
-    inbox::{Call, Completion, Peer},
+    inbox::{Call, Completion, ContextGuard, Peer},
     signal::{Signal, signal},
 };
 use async_channel::WeakSender;
@@ -86,6 +86,9 @@ impl fmt::Debug for WeakClient {
 }
 
 /// The context in which a handler processes a message.
+///
+/// Move it into work that you spawn. If the request is [cancelled](super::Handlers::on_request), that
+/// work then still counts towards the handler's concurrency, and a shutdown waits for it.
 #[derive(Clone, Debug)]
 pub struct Context {
     /// The sender of the message, authenticated by its certificate.
@@ -93,6 +96,7 @@ pub struct Context {
     /// The name and roles in the sender's certificate.
     pub grant: Grant,
     client: WeakClient,
+    _guard: Option<ContextGuard>,
 }
 
 impl Context {
@@ -181,6 +185,11 @@ impl ClientSlot {
     }
 
     pub(super) fn context(&self, from: Peer) -> Context {
-        Context { from: from.id, grant: from.grant, client: self.client() }
+        Context {
+            from: from.id,
+            grant: from.grant,
+            client: self.client(),
+            _guard: from.context_guard,
+        }
     }
 }

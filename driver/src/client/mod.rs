@@ -31,7 +31,7 @@ pub use self::{
     call::{PendingCall, Responses},
     context::{Context, WeakClient},
     events::{Broadcasts, Events},
-    handlers::Handlers,
+    handlers::{Handlers, state as handler_state},
     shutdown::Shutdown,
     snapshot::{Change, Snapshot, Watch},
     stream::{MessageStream, StreamReceiver, StreamSender},
@@ -69,7 +69,7 @@ use crate::{
     clock::Clock,
     driver::{
         events::Publisher,
-        inbox::{Call, Completion, OutgoingMessage, Ticket},
+        inbox::{Call, Completion, Ticket},
         roster::SharedRoster,
         sequencer::Sequencer,
         signal::Signal,
@@ -80,11 +80,8 @@ use crate::{
 use address::AutoAddress;
 use async_channel::Sender;
 use futures_channel::oneshot;
-use ifrit_core::{Command as CoreCommand, MESSAGE_MAX, Mono, Now, params::ClusterParams};
-use ifrit_node::{
-    Node, NodeInput, Target,
-    internals::{AppSigner, REQUEST_TIMEOUT_MAX as TIMEOUT_MAX},
-};
+use ifrit_core::{Command as CoreCommand, Mono, Now, params::ClusterParams};
+use ifrit_node::{Node, NodeInput, Target, internals::AppSigner};
 use std::{
     fmt,
     net::SocketAddr,
@@ -361,7 +358,13 @@ impl Client {
     ) -> Result<Option<T>, Stopped> {
         let ticket = self.shared.tickets.fetch_add(1, Ordering::Relaxed);
         let (reply, outcome) = oneshot::channel();
-        self.call(call(ticket, reply)).await?;
+        let call = match call(ticket, reply) {
+            call @ (Call::Send { .. } | Call::Broadcast { .. }) => {
+                Call::Ordered(self.shared.sequencer.push(call))
+            }
+            call => call,
+        };
+        self.call(call).await?;
 
         let has_cancelled_calls = &self.shared.member.has_cancelled_calls;
         let mut cancel = CancelOnDrop { ticket, calls: Some(&self.calls), has_cancelled_calls };
@@ -372,7 +375,7 @@ impl Client {
         Ok(outcome)
     }
 
-    /// Sends a one-way message of up to [`MESSAGE_MAX`] bytes to a member, which may be this
+    /// Sends a one-way message of up to [`MESSAGE_MAX`](ifrit_core::MESSAGE_MAX) bytes to a member, which may be this
     /// member.
     ///
     /// The recipient handles the message in [`Handlers::on_message`]. This member connects to the
@@ -411,24 +414,12 @@ impl Client {
         let body = message.into();
 
         PendingCall::new(move |timeout| async move {
-            if body.len() > MESSAGE_MAX {
-                return Err(CallError::TooLarge { limit: MESSAGE_MAX });
-            }
-
-            let (reply, sent) = oneshot::channel();
             let is_from_handler = is_handler_of(client.id());
-            let message = OutgoingMessage {
-                to,
-                body,
-                timeout: timeout.min(TIMEOUT_MAX),
-                is_from_handler,
-                reply,
-            };
-            client
-                .call_in_order(Call::Send(message))
-                .await
-                .map_err(|Stopped| CallError::Stopped)?;
-            sent.await.unwrap_or(Err(CallError::Cancelled))
+            let call =
+                |ticket, reply| Call::Send { ticket, to, body, timeout, is_from_handler, reply };
+            let outcome =
+                client.cancellable_call(call).await.map_err(|Stopped| CallError::Stopped)?;
+            outcome.unwrap_or(Err(CallError::Cancelled))
         })
     }
 
@@ -665,10 +656,6 @@ impl Client {
         let once =
             move |node: &mut Node, now| Ok(operation.take().map(|operation| operation(node, now)));
         self.retry(once).await.ok().flatten().ok_or(Stopped)
-    }
-
-    async fn call_in_order(&self, call: Call) -> Result<(), Stopped> {
-        self.call(Call::Ordered(self.shared.sequencer.push(call))).await
     }
 
     async fn call(&self, call: Call) -> Result<(), Stopped> {

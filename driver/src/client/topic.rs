@@ -8,8 +8,6 @@ use crate::{
     driver::{inbox::Call, tasks::is_handler_of},
     internals::dialable,
 };
-use futures_channel::oneshot;
-use ifrit_core::BROADCAST_MAX;
 use ifrit_node::Target;
 use std::net::SocketAddr;
 
@@ -160,15 +158,10 @@ impl TopicClient {
     /// This method is not cancel safe: if it is cancelled, the broadcast may still be sent, but
     /// never in part.
     pub async fn broadcast(&self, body: impl Into<Bytes>) -> Result<u64, BroadcastError> {
-        let body = body.into();
-        if body.len() > BROADCAST_MAX {
-            return Err(BroadcastError::TooLarge { limit: BROADCAST_MAX });
-        }
-
-        let (done, sent) = oneshot::channel();
-        let call = Call::Broadcast(self.topic.clone(), body, done);
-        self.client.call_in_order(call).await.map_err(|Stopped| BroadcastError::Stopped)?;
-        sent.await.unwrap_or(Err(BroadcastError::Stopped))
+        let (topic, body) = (self.topic.clone(), body.into());
+        let call = |ticket, reply| Call::Broadcast { ticket, topic, body, reply };
+        let outcome = self.client.cancellable_call(call).await.ok().flatten();
+        outcome.unwrap_or(Err(BroadcastError::Stopped))
     }
 
     /// See [`Client::broadcasts`].

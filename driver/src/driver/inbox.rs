@@ -18,7 +18,7 @@ use std::{
     time::Duration,
 };
 
-/// Identifies a request or a stream before the node has assigned its id.
+/// Identifies a call before the node has assigned its id.
 pub(crate) type Ticket = u64;
 /// Predicate over the current time and the node, evaluated until it returns `true`.
 pub(crate) type Condition = Box<dyn FnMut(Mono, &Node) -> bool + Send>;
@@ -60,8 +60,20 @@ pub(crate) enum Call {
         is_from_handler: bool,
         reply: StreamReply<StreamHalves>,
     },
-    Send(OutgoingMessage),
-    Broadcast(Topic, Bytes, BroadcastReply),
+    Send {
+        ticket: Ticket,
+        to: MemberId,
+        body: Bytes,
+        timeout: Duration,
+        is_from_handler: bool,
+        reply: MessageReply,
+    },
+    Broadcast {
+        ticket: Ticket,
+        topic: Topic,
+        body: Bytes,
+        reply: BroadcastReply,
+    },
     /// The position of a message or a broadcast in the sequencer. Handling it also handles all
     /// earlier calls there.
     Ordered(Position<Self>),
@@ -83,16 +95,20 @@ pub(crate) type AsyncFn<T, R = ()> = Arc<dyn Fn(T) -> BoxFuture<'static, R> + Se
 
 pub(crate) type StreamHandler = AsyncFn<(Peer, StreamHalves), Result<(), Failure>>;
 
+/// Tells a handler's task when the last clone of its `Context` is dropped.
+pub(crate) type ContextGuard = Arc<oneshot::Sender<()>>;
+
 /// The sender of a request, message or stream.
 #[derive(Clone, Debug)]
 pub(crate) struct Peer {
     pub(crate) id: MemberId,
     pub(crate) grant: Grant,
+    pub(crate) context_guard: Option<ContextGuard>,
 }
 
 impl Peer {
     pub(crate) fn new(id: MemberId, node: &Node) -> Self {
-        Self { id, grant: node.view().grant(&id) }
+        Self { id, grant: node.view().grant(&id), context_guard: None }
     }
 }
 
@@ -103,7 +119,7 @@ pub(crate) type Message = (Peer, Bytes);
 #[derive(Clone)]
 pub(crate) enum Registration {
     /// A request handler, with its concurrency limit.
-    Request(Topic, AsyncFn<Message, HandlerResult>, Option<usize>),
+    Request(Topic, AsyncFn<Message, HandlerResult>, usize),
     Stream(Topic, StreamHandler),
     Broadcast(Topic, AsyncFn<Broadcast>),
     Message(AsyncFn<Message>),
@@ -139,15 +155,6 @@ pub enum HandlerError {
     /// The member has stopped.
     #[error("the member has stopped: start a new one")]
     Stopped,
-}
-
-/// A message that a caller wants to send.
-pub(crate) struct OutgoingMessage {
-    pub(crate) to: MemberId,
-    pub(crate) body: Bytes,
-    pub(crate) timeout: Duration,
-    pub(crate) is_from_handler: bool,
-    pub(crate) reply: MessageReply,
 }
 
 /// Identifies a running handler for a request, gossip or a gossip reply.
@@ -203,10 +210,10 @@ pub(crate) enum TaskResult {
     Stream(StreamId, StreamCall),
     /// The handler of a stream has ended.
     StreamHandled(StreamId),
-    /// A handler has ended. `response` is `None` if it was cancelled.
+    /// A handler has ended.
     Responded {
         id: JobId,
-        response: Option<HandlerResult>,
+        response: HandlerResult,
     },
     /// The handler for the broadcasts to this topic has emptied its queue.
     BroadcastsHandled(Topic),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Maximum number of requests handled concurrently. A waiting task costs about 1 kB.
+/// Maximum number of gossip handlers that run concurrently. A waiting task costs about 1 kB.
 const HANDLERS_MAX: usize = 8192;
 /// Timeout for handling a request. On expiry, the caller receives an error and the handler's future
 /// is dropped.
@@ -33,15 +33,10 @@ pub struct Limits {
     /// Maximum bytes of broadcasts stored for forwarding to other members, and buffered per
     /// subscriber. Each broadcast counts 512 bytes beyond its body. Defaults to 64 MiB.
     pub broadcast_bytes: usize,
-    /// Maximum number of requests that are handled concurrently (at least one), on the topics that
-    /// have no [limit of their own](crate::Handlers::concurrency). Further requests wait. Defaults
-    /// to 8192.
-    ///
-    /// One topic can use half of the limit, and one sender's requests to one topic can use a third.
-    /// Beyond those shares, each sender can still have one running handler per topic. The last
-    /// sixteenth of the limit is reserved for topics that have no running handler.
+    /// Maximum number of concurrent calls to the handlers for gossip and its replies (at least one), of
+    /// which one sender gets a third. Further gossip is dropped. Defaults to 8192.
     pub handlers: usize,
-    /// Timeout for handling a request. Defaults to 30 s.
+    /// Timeout for handling a request, which also ends its permit. Defaults to 30 s.
     pub handler_timeout: Duration,
     /// Maximum number of events buffered per subscriber (at least one). Defaults to 4096.
     pub events: usize,
@@ -72,6 +67,8 @@ impl Limits {
         // Each outgoing call belongs to a caller that is waiting for it, and ends when that caller
         // is dropped.
         node.outgoing_bytes = usize::MAX;
+        // The handlers' tasks enforce the timeout. If they do not run, their permits must not expire.
+        node.handler_timeout = Duration::MAX;
         node.response_bytes = self.response_bytes;
         node.history = self.history;
         node.broadcast_bytes = self.broadcast_bytes;

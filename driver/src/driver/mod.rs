@@ -13,6 +13,8 @@
 //! implementation of [`Runtime`]. The loop never waits for a peer. Work triggered by a peer is done
 //! immediately, queued subject to a named limit, or dropped.
 
+mod calls;
+mod dispatch;
 pub(crate) mod events;
 mod handler;
 pub(crate) mod inbox;
@@ -29,6 +31,7 @@ mod run_queue;
 mod runtime;
 mod send_failures;
 pub(crate) mod sequencer;
+mod shutdown;
 pub(crate) mod signal;
 pub(crate) mod socket;
 mod starts;
@@ -51,11 +54,8 @@ pub use self::{
 
 use self::{
     events::Publisher,
-    handler::{HandlerPool, Job},
-    inbox::{
-        AsyncFn, Call, Completion, HandlerResult, JobId, Message, Observer, Peer, ShutdownMode,
-        TaskResult,
-    },
+    handler::HandlerPool,
+    inbox::{Call, Completion, Observer, ShutdownMode, TaskResult},
     lendable::Lendable,
     log::EventLog,
     pause::{LoopTimer, cooperative, when, yield_now},
@@ -69,8 +69,7 @@ use self::{
     streams::StreamMux,
     tasks::{Lookups, Spawner, Tasks},
     trace::TraceWriter,
-    waits::{Conditions, PendingBroadcasts, PendingMessages, PendingRequests},
-    workers::Demand,
+    waits::{Callers, Conditions},
 };
 use crate::{
     clock::Clock,
@@ -79,20 +78,16 @@ use crate::{
     store::Store,
 };
 use async_channel::{Receiver, Sender};
-use bytes::Bytes;
 use futures_channel::oneshot;
 use futures_util::{FutureExt, StreamExt, pin_mut, select_biased};
-use ifrit_core::{Inbox, MemberId, Mono, Now};
+use ifrit_core::{Mono, Now};
 use ifrit_node::{
-    Broadcast, CaRequest, CaResponse, CallError, Code, Event, Failure, Node, NodeEvent, NodeInput,
-    NodeOutput, Notice, Problem, ProblemKind, ShutdownOutcome, ShutdownPhase, StreamError, Topic,
+    Broadcast, CaRequest, CaResponse, Event, Node, NodeInput, NodeOutput, Problem, ProblemKind,
+    ShutdownOutcome, ShutdownPhase,
 };
 use std::{
     pin::Pin,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -102,8 +97,6 @@ const PACKETS_PER_TURN: usize = 64;
 /// Number of packets or node outputs handled between clock reads. Handling this many takes a
 /// fraction of a millisecond.
 const PACKETS_PER_CLOCK: usize = 8;
-/// Maximum number of client calls handled per turn.
-const CALLS_PER_TURN: usize = 32;
 /// Maximum number of task results and stream operations handled per turn. The limit is needed
 /// because the application may issue another operation as soon as the previous one completes.
 const RESULTS_PER_TURN: usize = 256;
@@ -140,11 +133,9 @@ pub(crate) struct Driver<R: Runtime> {
     backlog_until: Option<Mono>,
     log: EventLog,
     broadcasts: Publisher<Broadcast>,
-    pending_broadcasts: PendingBroadcasts,
-    requests: PendingRequests,
-    messages: PendingMessages,
+    callers: Callers,
     observers: Vec<Observer>,
-    /// Set when a request cancellation could not be sent because the call queue was full.
+    /// Set when a cancellation could not be sent because the call queue was full.
     has_cancelled_calls: Arc<AtomicBool>,
     conditions: Conditions,
     persister: Persister,
@@ -241,12 +232,10 @@ impl<R: Runtime> Driver<R> {
             backlog_until,
             log: EventLog::default(),
             broadcasts: config.broadcasts,
-            pending_broadcasts: PendingBroadcasts::default(),
-            requests: PendingRequests::default(),
+            callers: Callers::default(),
             has_cancelled_calls: config.has_cancelled_calls,
             conditions: Conditions::default(),
             persister: Persister::new(config.store),
-            messages: PendingMessages::default(),
             observers: Vec::new(),
             registry: config.registry,
             gossip_replies: 0,
@@ -294,8 +283,7 @@ impl<R: Runtime> Driver<R> {
             } else {
                 // With multiple requests in flight, let all ready tasks submit their calls first,
                 // so that a single turn handles them all.
-                let is_concurrent =
-                    self.requests.len() + self.messages.len() > 1 || self.handlers.len() > 1;
+                let is_concurrent = self.callers.len() > 1 || self.handlers.len() > 1;
 
                 let accepts_calls = self.accepts_calls();
                 self.node.lend();
@@ -392,8 +380,6 @@ impl<R: Runtime> Driver<R> {
         if self.is_alive() {
             self.process_calls(now);
             self.cancel_abandoned(now);
-            self.send_broadcasts(now);
-            self.messages.poll(now, &mut self.node);
             self.run_message_handler(now);
         }
         now
@@ -465,33 +451,6 @@ impl<R: Runtime> Driver<R> {
             }
         }
         now
-    }
-
-    fn process_calls(&mut self, now: Now) {
-        for _ in 0..CALLS_PER_TURN {
-            let next = self.deferred_call.take().or_else(|| self.calls.try_recv().ok());
-            let Some(call) = next else { return };
-
-            self.on_call(now, call);
-            if self.deferred_call.is_some() {
-                return;
-            }
-        }
-    }
-
-    fn send_broadcasts(&mut self, now: Now) {
-        if self.is_online() {
-            self.pending_broadcasts.send(now, &mut self.node);
-        }
-    }
-
-    /// Cancels requests and streams whose callers were dropped but could not queue a cancellation.
-    fn cancel_abandoned(&mut self, now: Now) {
-        if self.has_cancelled_calls.swap(false, Ordering::Relaxed) {
-            for ticket in [self.requests.abandoned(), self.mux.abandoned()].concat() {
-                self.on_call(now, Call::Cancel(ticket));
-            }
-        }
     }
 
     /// Handles the node's output. Returns the updated time.
@@ -585,351 +544,10 @@ impl<R: Runtime> Driver<R> {
         }
     }
 
-    fn on_event(&mut self, now: Now, event: NodeEvent) {
-        match event {
-            NodeEvent::Event(event) => {
-                self.roster.update(&self.node.view(), event.member().map(|member| member.id));
-                self.conditions.schedule_check();
-                self.observers.retain_mut(|observe| observe(&self.node, Some(&event)));
-                self.log.write(&event, now.mono);
-                self.events.publish(&event);
-
-                // A running member cannot change its id, so it must restart to use the new
-                // identity.
-                if let Event::Notice(Notice::IdentityReplaced { .. }) = *event {
-                    self.begin_shutdown(now, ShutdownMode::Stop, DRAIN_TIMEOUT);
-                }
-            }
-            NodeEvent::Reply { id, from, result } => self.requests.complete(id, from, result),
-            NodeEvent::Request { token, from, topic, body } => {
-                let handler = self.registry.requests.get(&topic).cloned();
-                self.start_handler(now, JobId::Request(token), handler, Some(topic), from, body);
-            }
-            NodeEvent::Cancelled { token } => self.handlers.cancel(JobId::Request(token)),
-            NodeEvent::Gossip { token, from, content } => {
-                let handler = self.registry.gossip.clone();
-                self.start_handler(now, JobId::Request(token), handler, None, from, content);
-            }
-            NodeEvent::GossipReply { from, body } => {
-                self.gossip_replies += 1;
-                let id = JobId::Reply(self.gossip_replies);
-                let handler = self.registry.gossip_reply.clone();
-                self.start_handler(now, id, handler, None, from, body);
-            }
-            NodeEvent::Message { from, body } => {
-                // Without a handler, the inbox is closed.
-                if let Some(worker) = &self.registry.messages {
-                    worker.push((Peer::new(from, &self.node), body));
-                }
-                self.run_message_handler(now);
-            }
-            NodeEvent::Stopping => {
-                self.stopping.fire();
-                self.run_message_handler(now);
-            }
-            NodeEvent::Stopped => {
-                for broadcast in self.registry.take_unprocessed_broadcasts() {
-                    self.node.redeliver_after_restart(&broadcast);
-                }
-                self.phase = Phase::Stopping(now.mono + STOP_TIMEOUT);
-            }
-            NodeEvent::Sent { to, token, result } => {
-                self.messages.on_sent(now, &mut self.node, to, token, result)
-            }
-            NodeEvent::Stream(event) => {
-                self.mux.on_event(now, &mut self.node, &self.tasks, &self.registry, event)
-            }
-            NodeEvent::Broadcast(broadcast) => {
-                self.broadcasts.publish(&broadcast);
-                self.registry.run_broadcast_handlers(&self.tasks);
-            }
-            // A disk, name server or CA is slow. The node has logged a warning.
-            NodeEvent::Unreported(_) => {}
-            event => debug_assert!(false, "unhandled event: {event:?}"),
-        }
-    }
-
-    /// Starts `handler`, or responds with a failure if it is missing.
-    fn start_handler(
-        &mut self,
-        now: Now,
-        id: JobId,
-        handler: Option<AsyncFn<Message, HandlerResult>>,
-        topic: Option<Topic>,
-        from: MemberId,
-        body: Bytes,
-    ) {
-        let Some(handler) = handler else {
-            let text = format!("no handler is registered for {}", topic.unwrap_or_default());
-            self.respond(now, id, Err(Failure::new(Code::NoHandler, text)));
-            return;
-        };
-
-        let message = (Peer::new(from, &self.node), body);
-        self.handlers.start(&self.tasks, Job { id, topic, handler, message });
-    }
-
-    fn respond(&mut self, now: Now, id: JobId, response: HandlerResult) {
-        if let JobId::Request(token) = id {
-            self.node.requests(now).respond(token, response);
-        }
-    }
-
-    /// Applies the handlers' concurrency limits, and accepts messages once they have a handler.
-    fn on_handlers_added(&mut self, now: Now) {
-        for (topic, limit) in std::mem::take(&mut self.registry.new_limits) {
-            self.handlers.set_limit(topic.clone(), limit);
-            self.node.requests(now).set_handler_concurrency(topic, limit);
-        }
-
-        let inbox = if self.registry.messages.is_some() { Inbox::Manual } else { Inbox::Closed };
-        self.node.set_inbox(now, inbox);
-    }
-
-    /// Passes queued messages to their handler, and responds to those that it has taken.
-    fn run_message_handler(&mut self, now: Now) {
-        let Some(worker) = &mut self.registry.messages else { return };
-
-        let demand = if self.node.shutdown_phase() >= ShutdownPhase::Finishing {
-            Demand::Stopping
-        } else if self.messages.is_awaited_by_handler() {
-            Demand::Ahead
-        } else {
-            Demand::Next
-        };
-        for (to, is_accepted) in worker.run(demand, &self.tasks) {
-            self.node.respond_to_message(now, to, is_accepted);
-        }
-    }
-
-    fn on_task_result(&mut self, now: Now, result: TaskResult) {
-        match result {
-            TaskResult::Saved(saved) => {
-                for seq in self.persister.on_saved(&self.tasks, now.mono, saved) {
-                    self.feed(now, NodeInput::Persisted { seq });
-                }
-
-                match self.persister.failure() {
-                    Some(reason) => self.node.report(Problem::SaveFailed { reason: reason.into() }),
-                    None => self.node.resolve(ProblemKind::SaveFailed),
-                }
-            }
-            TaskResult::Resolved { seed, mut result } => {
-                self.lookups.on_finished(&self.tasks);
-
-                // Drop addresses that the socket cannot reach. Otherwise an IPv4 socket would dial
-                // each IPv6 address and wait for it to time out.
-                if let Ok(addrs) = &mut result {
-                    addrs.retain(|addr| self.udp.can_reach(addr));
-                    if addrs.is_empty() {
-                        result = Err(
-                            "no address has the socket's IP version: listen on [::]".to_owned()
-                        );
-                    }
-                }
-                self.feed(now, NodeInput::Resolved { seed, result });
-            }
-            TaskResult::Stream(id, call) => self.mux.on_call(now, &mut self.node, id, call),
-            TaskResult::StreamHandled(id) => self.mux.handler_returned(now, &mut self.node, id),
-            TaskResult::CaResponded(response) => self.feed(now, NodeInput::Ca(response)),
-            TaskResult::Responded { id, response } => {
-                self.handlers.on_finished(&self.tasks, id);
-                if let Some(response) = response {
-                    self.respond(now, id, response);
-                }
-            }
-            TaskResult::BroadcastsHandled(topic) => {
-                if let Some(worker) = self.registry.broadcasts.get_mut(&topic) {
-                    worker.on_idle();
-                    worker.run(&topic, &self.tasks);
-                }
-            }
-            // Every turn responds to the messages that have been taken.
-            TaskResult::MessageTaken => {}
-            TaskResult::MessagesHandled => {
-                if let Some(worker) = &mut self.registry.messages {
-                    worker.on_idle();
-                }
-            }
-            TaskResult::RuntimeGone => {
-                if !self.is_shutting_down() {
-                    tracing::warn!(
-                        "the runtime that started this member has shut down, so the member stops without leaving"
-                    );
-                }
-                self.begin_shutdown(now, ShutdownMode::Abort, Duration::ZERO)
-            }
-        }
-    }
-
-    fn on_call(&mut self, now: Now, call: Call) {
-        match call {
-            Call::Apply(mut operation) => match operation(&mut self.node, now) {
-                Some(completion) => self.completions.push(completion),
-                None => self.deferred_call = Some(Call::Apply(operation)),
-            },
-            // The caller was dropped, and its cancellation may have been lost because the queue was
-            // full.
-            Call::Request { reply, .. } if reply.is_canceled() => {}
-            Call::OpenStream { reply, .. } if reply.is_canceled() => {}
-            Call::Request { reply, .. } if self.phase == Phase::Unannounced => {
-                _ = reply.send(Err(CallError::UnknownMember))
-            }
-            Call::OpenStream { reply, .. } if self.phase == Phase::Unannounced => {
-                _ = reply.send(Err(StreamError::UnknownMember))
-            }
-            Call::Request { to, is_from_handler, reply, .. }
-                if self.rejects_call(to.member(), is_from_handler) =>
-            {
-                _ = reply.send(Err(CallError::Stopped))
-            }
-            Call::OpenStream { to, is_from_handler, reply, .. }
-                if self.rejects_call(Some(to), is_from_handler) =>
-            {
-                _ = reply.send(Err(StreamError::Stopped))
-            }
-            Call::Send(message) if self.is_winding_down() => {
-                _ = message.reply.send(Err(CallError::Stopped))
-            }
-            // Dropping the reply channel reports that the member has stopped.
-            Call::Broadcast(..) if self.is_winding_down() => {}
-            Call::Request { ticket, to, topic, body, timeout, reply, .. } => {
-                let id = self.node.requests(now).send_on_topic(to, topic, body, timeout);
-                self.requests.add(id, ticket, reply);
-            }
-            Call::Cancel(ticket) => {
-                if let Some(id) = self.requests.cancel(ticket) {
-                    self.node.requests(now).cancel(id);
-                }
-                self.mux.cancel(now, &mut self.node, ticket);
-            }
-            Call::OpenStream { ticket, to, topic, timeout, reply, .. } => {
-                let id = self.node.open_stream_on_topic(now, to, topic, timeout);
-                self.mux.add_opening(id, ticket, to, reply);
-            }
-            Call::Send(message) => self.messages.send(now, &mut self.node, message),
-            Call::Broadcast(topic, body, done) => {
-                self.pending_broadcasts.add(topic, body, done);
-                self.send_broadcasts(now);
-            }
-            Call::Ordered(position) => {
-                while let Some(call) = position.take_oldest() {
-                    self.on_call(now, call);
-                }
-            }
-            Call::Register(handlers, done) => {
-                let result = self.registry.add(&handlers, &self.broadcasts);
-                _ = done.send(result);
-                self.tasks.drop_on_application_runtime(handlers);
-
-                self.registry.run_broadcast_handlers(&self.tasks);
-                self.on_handlers_added(now);
-            }
-            Call::WaitFor(condition, interval, met) => {
-                self.conditions.add(condition, interval, met)
-            }
-            Call::Observe(mut observe) => {
-                let keep = observe(&self.node, None);
-                if keep {
-                    self.observers.push(observe);
-                }
-            }
-            Call::Announce if self.phase == Phase::Unannounced => {
-                self.phase = Phase::Running;
-                self.backlog_until = Some(now.mono + STARTUP_EVENTS_RETENTION);
-            }
-            Call::Announce => {}
-            Call::Shutdown { mode, timeout, done } => {
-                self.shutdown_waiters.push(done);
-                self.begin_shutdown(now, mode, timeout);
-            }
-        }
-    }
-
     /// Feeds the node an input that is not subject to back-pressure.
     fn feed(&mut self, now: Now, input: NodeInput<'_>) {
         if let Err(refused) = self.node.handle(now, input) {
             tracing::debug!(%refused, "node rejected an input");
-        }
-    }
-
-    fn begin_shutdown(&mut self, now: Now, mode: ShutdownMode, timeout: Duration) {
-        match (mode, self.phase) {
-            (_, Phase::Aborted(_) | Phase::Discarded) => {}
-            (_, Phase::Unannounced) => {
-                self.stopping.fire();
-                self.phase = Phase::Discarded;
-            }
-            (ShutdownMode::Abort, _) => {
-                self.stopping.fire();
-                self.phase = Phase::Aborted(now.mono + STOP_TIMEOUT);
-            }
-            (ShutdownMode::Leave, _) => self.node.leave(now, timeout),
-            (ShutdownMode::Stop, _) => self.node.stop(now, timeout),
-        }
-    }
-
-    /// Returns `true` if only the application's own calls remain to be drained. New calls then
-    /// fail. Otherwise, a task that keeps calling would keep the member running until the deadline.
-    fn is_winding_down(&self) -> bool {
-        match self.node.shutdown_phase() {
-            _ if !self.is_alive() => true,
-            ShutdownPhase::Running | ShutdownPhase::Announcing => false,
-            ShutdownPhase::Finishing => {
-                let accepted = self.node.unfinished();
-                self.running_handlers() + accepted.requests + accepted.streams == 0
-            }
-            ShutdownPhase::Leaving | ShutdownPhase::Stopped => true,
-        }
-    }
-
-    /// Returns `true` if a new request or stream fails because of the shutdown. A call to the local
-    /// member starts a handler, so it is allowed only while it may be part of work that was already
-    /// accepted.
-    fn rejects_call(&self, to: Option<MemberId>, is_from_handler: bool) -> bool {
-        let me = self.node.view().me();
-        if self.node.shutdown_phase() != ShutdownPhase::Finishing
-            || to != Some(me)
-            || is_from_handler
-        {
-            return self.is_winding_down();
-        }
-
-        let serves_peers = self.handlers.serves_others_than(me)
-            || self.registry.backlog() > 0
-            || self.node.unfinished().streams > 0;
-        !serves_peers
-    }
-
-    fn running_handlers(&self) -> usize {
-        self.handlers.len() + self.mux.handlers() + self.registry.backlog()
-    }
-
-    /// Tells a node that is shutting down about the work of which only the driver knows.
-    fn report_unfinished(&mut self) {
-        if self.node.shutdown_phase() == ShutdownPhase::Running {
-            return;
-        }
-
-        let mut unfinished = self.mux.unfinished();
-        unfinished.handlers = self.running_handlers();
-        unfinished.outgoing_requests = self.requests.len();
-        unfinished.broadcasts = self.pending_broadcasts.len();
-        self.node.set_unfinished(unfinished);
-    }
-
-    /// Returns `true` once shutdown is complete.
-    fn has_ended(&self, now: Now) -> bool {
-        match self.phase {
-            Phase::Unannounced | Phase::Running => false,
-            Phase::Discarded => true,
-            Phase::Stopping(limit) => {
-                let is_idle = self.node_state != NodeState::Busy
-                    && !self.udp.is_full()
-                    && !self.persister.is_busy();
-                is_idle || now.mono >= limit
-            }
-            Phase::Aborted(limit) => !self.persister.is_busy() || now.mono >= limit,
         }
     }
 
@@ -950,8 +568,6 @@ impl<R: Runtime> Driver<R> {
             self.backlog_until,
             self.persister.deadline(),
             self.conditions.deadline(),
-            self.pending_broadcasts.deadline(),
-            self.messages.deadline(),
             self.log.deadline(),
             self.starts.deadline(),
         ];

@@ -42,7 +42,7 @@ impl Registry {
         for handler in handlers.iter().cloned() {
             match handler {
                 Registration::Request(topic, handler, limit) => {
-                    self.new_limits.extend(limit.map(|limit| (topic.clone(), limit)));
+                    self.new_limits.push((topic.clone(), limit));
                     self.requests.insert(topic, handler);
                 }
                 Registration::Stream(topic, handler) => _ = self.streams.insert(topic, handler),

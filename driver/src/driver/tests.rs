@@ -143,7 +143,7 @@ fn measure_shutdown(mode: ShutdownMode) -> (Duration, Duration) {
         is_from_handler: false,
         ticket: 0,
         to: Target::Addr(PEER),
-        topic: Topic::default(),
+        topic: ifrit_node::Topic::default(),
         body: vec![7; 1000].into(),
         timeout: Duration::MAX,
         reply,

@@ -7,7 +7,7 @@ use crate::{
 use ifrit_core::{LinkError, SendError};
 use std::{any::Any, error::Error, fmt, io, time::Duration};
 
-/// Identifies an outgoing request.
+/// Identifies an outgoing call: a request, a message or a broadcast.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(#[doc(hidden)] pub u64);
 
@@ -257,7 +257,7 @@ impl CallError {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Unfinished {
-    /// Number of this member's broadcasts that too few ring neighbours have confirmed.
+    /// Number of this member's broadcasts that wait to be sent, or that too few ring neighbours have confirmed.
     pub broadcasts: usize,
     /// Whether a change to this member's values is delayed by the rate limit, or has been confirmed
     /// by too few ring neighbours. This matters only when the member leaves, because a restart
@@ -267,7 +267,7 @@ pub struct Unfinished {
     pub messages: usize,
     /// Number of incoming requests whose response has not been delivered.
     pub requests: usize,
-    /// Number of outgoing requests that have no response yet. Counted only by the `Client`.
+    /// Number of outgoing requests that have no response yet.
     pub outgoing_requests: usize,
     /// Number of incoming streams that this member has not finished, or whose data has not been
     /// delivered.
@@ -337,13 +337,16 @@ pub enum BroadcastError {
         /// Maximum number of topics.
         limit: usize,
     },
-    /// The broadcast would exceed the per-author rate limit that other members enforce (1 MiB/s),
-    /// or this member is broadcasting faster than its fastest ring neighbour can receive.
+    /// The broadcasts that wait in a `Node` have used up their share of
+    /// [`NodeLimits::outgoing_bytes`](crate::NodeLimits::outgoing_bytes).
     #[error("too many broadcasts: try again in {wait:?}")]
     Busy {
         /// Time to wait before retrying.
         wait: Duration,
     },
+    /// The broadcast was cancelled by [`Requests::cancel`](crate::Requests::cancel).
+    #[error("the broadcast was cancelled")]
+    Cancelled,
     /// The local member has stopped.
     #[error("this member has stopped")]
     Stopped,

@@ -1,9 +1,9 @@
 //! Events for the application.
 
-use super::api::{CallError, RequestId, RequestToken, StreamError, StreamId};
+use super::api::{BroadcastError, CallError, RequestId, RequestToken, StreamError, StreamId};
 use crate::types::{event::Event, topic::Topic};
 use bytes::Bytes;
-use ifrit_core::{MemberId, SendError, Wall};
+use ifrit_core::{MemberId, Wall};
 
 /// An event for the application.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,7 +32,9 @@ pub enum NodeEvent {
         /// The request body.
         body: Bytes,
     },
-    /// The requester no longer waits for the response, so the work can be abandoned.
+    /// The requester no longer waits for the response, so the work can be abandoned. Still
+    /// [respond](crate::Requests::respond) once it has ended, because the request keeps its permit
+    /// until then, or for [`NodeLimits::handler_timeout`](crate::NodeLimits::handler_timeout).
     Cancelled {
         /// Token of the request.
         token: RequestToken,
@@ -46,15 +48,22 @@ pub enum NodeEvent {
     },
     /// The outcome of [`Node::send`](crate::Node::send). Emitted exactly once per message.
     Sent {
+        /// Id of the message.
+        id: RequestId,
         /// The recipient.
         to: MemberId,
-        /// The token that `send` returned.
-        token: u64,
         /// `Ok` if the recipient's node has accepted the message.
-        result: Result<(), SendError>,
+        result: Result<(), CallError>,
+    },
+    /// The outcome of [`Node::broadcast`](crate::Node::broadcast). Emitted exactly once per broadcast.
+    Published {
+        /// Id of the broadcast.
+        id: RequestId,
+        /// The sequence number within its series. After an error, nothing was sent.
+        result: Result<u64, BroadcastError>,
     },
     /// The event loop has not reported the result of a [`NodeOutput`](crate::NodeOutput) within
-    /// 45 s, or its monotonic clock stands still. The text names the mistake and its consequence,
+    /// 45 s, has not responded to a cancelled request, or its monotonic clock stands still. The text names the mistake and its consequence,
     /// and is also logged as a warning. Emitted once per kind of mistake.
     Unreported(&'static str),
     /// Application gossip from a neighbour. Optionally reply with

@@ -19,6 +19,7 @@ mod dials;
 mod directory;
 mod event;
 mod io;
+mod outbox;
 mod permits;
 mod queue;
 mod requests;
@@ -44,6 +45,7 @@ use self::{
     broadcast::Disseminator,
     dials::{Dials, LinkUses, Waiter},
     io::{Io, Owner, StreamTable},
+    outbox::Outbox,
     permits::Dispatcher,
     requests::{Gossip, IncomingRequests, OutgoingRequests},
     stream_type::Header,
@@ -60,7 +62,7 @@ use crate::{
     types::topic::Topic,
 };
 use bytes::Bytes;
-use ifrit_core::{LinkError, MemberId, Mono, Now};
+use ifrit_core::{LinkError, MemberId, Mono, Now, Refused};
 use std::{collections::VecDeque, fmt, time::Duration};
 
 #[derive(Debug)]
@@ -80,6 +82,7 @@ pub(crate) struct App {
 struct Parts {
     outgoing: OutgoingRequests,
     incoming: IncomingRequests,
+    outbox: Outbox,
     local_streams: LocalStreams,
     gossip: Gossip,
     messages: MessageStreams,
@@ -139,6 +142,7 @@ impl App {
         let parts = Parts {
             outgoing: OutgoingRequests::new(limits.outgoing_bytes),
             incoming: IncomingRequests::new(limits.response_bytes),
+            outbox: Outbox::new(limits.outgoing_bytes),
             local_streams: LocalStreams::new(limits.outgoing_bytes),
             gossip: Gossip::new(signer.cluster(), gossip_interval),
             messages: MessageStreams::new(limits.outgoing_bytes),
@@ -154,7 +158,7 @@ impl App {
             streams: StreamTable::default(),
             uses: LinkUses::default(),
             dials: Dials::default(),
-            dispatcher: Dispatcher::default(),
+            dispatcher: Dispatcher::new(limits.handler_timeout),
             events: VecDeque::new(),
             counters: AppCounters::default(),
         }
@@ -204,6 +208,7 @@ impl App {
         [
             outgoing.deadline(),
             incoming.deadline(),
+            self.parts.outbox.deadline(),
             self.dispatcher.deadline(),
             messages.deadline(),
             disseminator.deadline(),
@@ -239,11 +244,24 @@ impl App {
         streams.take_used(|peer| transport.links_to(peer).any(|link| is_used(peer, link)))
     }
 
-    /// Drops outdated state. Returns a topic on which most outgoing requests time out, and one on
-    /// which most incoming requests do.
-    pub(crate) fn review_requests(&mut self, now: Mono) -> (Option<Topic>, Option<Topic>) {
+    /// Drops the queues' state for peers that no longer use them.
+    pub(crate) fn forget_peers(&mut self, now: Mono) {
         self.dispatcher.forget_peers(now);
-        (self.parts.outgoing.review(now), self.parts.incoming.review(now))
+        self.parts.outgoing.forget_peers(now);
+    }
+
+    /// Returns `true` if a cancelled request has had no response in time, since the last call.
+    pub(crate) fn take_expired_permit(&mut self) -> bool {
+        self.dispatcher.take_expired()
+    }
+
+    pub(crate) fn is_broadcast_due(&self, now: Mono) -> bool {
+        self.parts.outbox.is_broadcast_due(now)
+    }
+
+    /// Returns a message to offer to the core. Pass the result to [`Session::on_message_offered`].
+    pub(crate) fn next_message(&mut self) -> Option<(RequestId, MemberId, Bytes)> {
+        self.parts.outbox.next_message()
     }
 
     /// Handles a view change, which may affect the ring neighbours.
@@ -263,11 +281,15 @@ impl App {
     }
 
     /// Returns the accepted work that is not complete yet. Takes O(streams) time.
-    pub(crate) fn unfinished(&self, quorum: &Quorum) -> Unfinished {
-        let Parts { incoming, outgoing, messages, disseminator, .. } = &self.parts;
+    pub(crate) fn unfinished(&self, me: MemberId, quorum: &Quorum) -> Unfinished {
+        let Parts { incoming, outgoing, outbox, messages, disseminator, .. } = &self.parts;
+        let (local_requests, outgoing_requests) = outgoing.unfinished(me);
+        let (waiting_messages, waiting_broadcasts) = outbox.unfinished();
         Unfinished {
-            broadcasts: disseminator.broadcasts.unconfirmed(quorum),
-            requests: incoming.unfinished() + outgoing.local(),
+            broadcasts: waiting_broadcasts + disseminator.broadcasts.unconfirmed(quorum),
+            messages: waiting_messages,
+            requests: incoming.unfinished() + local_requests,
+            outgoing_requests,
             streams: messages.unfinished_incoming(),
             outgoing_streams: messages.unfinished_outgoing(),
             ..Unfinished::default()
@@ -368,17 +390,60 @@ impl<'a> Session<'a> {
         id
     }
 
-    pub(crate) fn broadcast(&mut self, topic: &Topic, body: &[u8]) -> Result<u64, BroadcastError> {
-        if self.parts.is_closed {
-            return Err(BroadcastError::Stopped);
-        }
-        self.parts.disseminator.publish(&mut self.io, topic, body)
+    /// Queues a message. Exactly one [`NodeEvent::Sent`] follows.
+    pub(crate) fn send(&mut self, to: MemberId, body: Bytes, timeout: Duration) -> RequestId {
+        let Self { parts, io } = self;
+        let id = parts.outgoing.next_id();
+        let queued = match parts.is_closed {
+            true => Err(CallError::Stopped),
+            false => parts.outbox.add_message(id, to, body, timeout, io.now.mono),
+        };
+
+        io.events.extend(queued.err().map(|error| NodeEvent::Sent { id, to, result: Err(error) }));
+        id
+    }
+
+    pub(crate) fn on_message_offered(&mut self, id: RequestId, result: Result<(), Refused>) {
+        self.parts.outbox.on_offered(id, result, self.io.now.mono, self.io.events);
+    }
+
+    pub(crate) fn on_message_ended(&mut self, id: RequestId, result: Result<(), CallError>) {
+        self.parts.outbox.on_sent(id, result, self.io.events);
+    }
+
+    /// Queues a broadcast. Exactly one [`NodeEvent::Published`] follows.
+    pub(crate) fn broadcast(&mut self, topic: Topic, body: Bytes) -> RequestId {
+        let Self { parts, io } = self;
+        let id = parts.outgoing.next_id();
+        let queued = match parts.is_closed {
+            true => Err(BroadcastError::Stopped),
+            false => parts.outbox.add_broadcast(id, topic, body, io.now.mono),
+        };
+
+        io.events.extend(queued.err().map(|error| NodeEvent::Published { id, result: Err(error) }));
+        id
+    }
+
+    /// Sends the waiting broadcasts that fit, or fails them if the member `has_left`. Returns `true` if
+    /// one of them has an outcome.
+    pub(crate) fn publish(&mut self, has_left: bool) -> bool {
+        let Self { parts, io } = self;
+        let outcomes = parts.outbox.publish(io.now.mono, |topic, body| match has_left {
+            true => Err(BroadcastError::Stopped),
+            false => parts.disseminator.publish(io, topic, body),
+        });
+
+        let has_outcomes = !outcomes.is_empty();
+        io.events.extend(outcomes);
+        has_outcomes
     }
 
     /// Starts a turn: handles expired timers and resumes the streams deferred when the previous
     /// turn's budget ran out.
     pub(crate) fn wake(&mut self) {
         self.parts.outgoing.wake(&mut self.io);
+        self.parts.incoming.wake(&mut self.io);
+        self.parts.outbox.wake(self.io.now.mono, self.io.events);
         self.open_ready();
 
         self.parts.messages.wake(&mut self.io);
@@ -395,11 +460,19 @@ impl<'a> Session<'a> {
         self.parts.disseminator.on_ping(to, &mut self.io);
     }
 
-    /// Refuses new work from peers, and asks neighbours to confirm the local member's broadcasts.
+    /// Refuses the work from peers that is new or waits for capacity, and asks neighbours to confirm
+    /// the local member's broadcasts.
     pub(crate) fn drain(&mut self) {
         self.parts.is_draining = true;
         self.parts.gossip.set(None);
+        self.parts.incoming.refuse_unstarted(false, &mut self.io);
+        self.parts.messages.refuse_waiting(&mut self.io);
         self.parts.disseminator.drain(&mut self.io);
+    }
+
+    /// Refuses the requests that have still not reached the application.
+    pub(crate) fn end_drain(&mut self) {
+        self.parts.incoming.refuse_unstarted(true, &mut self.io);
     }
 
     /// Opens or fails the requests and streams that were waiting for a working link.
@@ -473,10 +546,11 @@ impl<'a> Session<'a> {
         self.open_ready();
     }
 
-    /// Fails all current and future outgoing requests and message streams.
+    /// Fails all current and future outgoing calls and message streams.
     pub(crate) fn close(&mut self) {
         self.parts.is_closed = true;
         self.parts.outgoing.end_all(&mut self.io);
+        self.parts.outbox.end_all(self.io.events);
         self.parts.messages.end_all(&mut self.io);
         self.parts.local_streams.end_all(self.io.events);
         self.parts.framing = Framing::default();

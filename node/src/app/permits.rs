@@ -1,14 +1,17 @@
-//! The concurrency limits that the application has set for some of its topics.
+//! The concurrency limits that the application has set for its topics.
 
 use super::{
-    api::RequestToken,
+    api::{Failure, RequestToken},
     event::NodeEvent,
     queue::{Claim, Exit, Queues, Verdict},
 };
-use crate::types::topic::Topic;
+use crate::types::{code::Code, topic::Topic};
 use bytes::Bytes;
 use ifrit_core::{MemberId, Mono};
-use std::collections::{BTreeMap, VecDeque};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    time::Duration,
+};
 
 /// The requests that hold or await a permit. A topic without a limit needs no permits.
 #[derive(Debug)]
@@ -17,9 +20,9 @@ pub(super) struct Permits<T> {
     queues: Queues<Topic, T>,
 }
 
-impl<T> Default for Permits<T> {
+impl<T: Ord + Copy> Default for Permits<T> {
     fn default() -> Self {
-        Self { limits: BTreeMap::new(), queues: Queues::default() }
+        Self { limits: BTreeMap::new(), queues: Queues::shared() }
     }
 }
 
@@ -88,15 +91,48 @@ impl From<Call> for NodeEvent {
 
 /// Passes requests to the application, as fast as their topics' limits allow.
 ///
-/// A request holds its permit until a small response has been written, or a large one acknowledged.
-/// The limit thereby also covers the downloads that share the member's uplink.
-#[derive(Debug, Default)]
+/// A permit stands for work, so a request holds it until the application responds, even if it is
+/// cancelled. A large response holds it until it is acknowledged, so that the limit also covers the
+/// downloads that share the member's uplink.
+#[derive(Debug)]
 pub(crate) struct Dispatcher {
     permits: Permits<RequestToken>,
     waiting: BTreeMap<RequestToken, Call>,
+    /// The cancelled requests that the application still has, and when they lose their permits.
+    cancelled: BTreeMap<RequestToken, Mono>,
+    expiries: BTreeSet<(Mono, RequestToken)>,
+    handler_timeout: Duration,
+    /// Whether a permit has expired since the last call to [`Dispatcher::take_expired`].
+    has_expired: bool,
 }
 
 impl Dispatcher {
+    pub(crate) fn new(handler_timeout: Duration) -> Self {
+        Self {
+            permits: Permits::default(),
+            waiting: BTreeMap::new(),
+            cancelled: BTreeMap::new(),
+            expiries: BTreeSet::new(),
+            handler_timeout,
+            has_expired: false,
+        }
+    }
+
+    /// Checks that the application handles requests on `topic`, which it says by setting a limit.
+    pub(super) fn check(&self, topic: &Topic) -> Result<(), Failure> {
+        if !self.permits.limits.contains_key(topic) {
+            return Err(Failure::new(
+                Code::NoHandler,
+                format!("no handler is registered for {topic}, or it has no concurrency limit"),
+            ));
+        }
+        Ok(())
+    }
+
+    pub(super) fn is_waiting(&self, token: RequestToken) -> bool {
+        self.waiting.contains_key(&token)
+    }
+
     pub(crate) fn set_limit(&mut self, topic: Topic, limit: usize) {
         self.permits.set_limit(topic, limit);
     }
@@ -122,6 +158,11 @@ impl Dispatcher {
         now: Mono,
         events: &mut VecDeque<NodeEvent>,
     ) -> Option<RequestToken> {
+        while let Some(&(_, token)) = self.expiries.first().filter(|(at, _)| *at <= now) {
+            self.end_cancelled(token);
+            self.has_expired = true;
+        }
+
         loop {
             let (token, verdict) = self.permits.next(now)?;
             let call = self.waiting.remove(&token);
@@ -139,6 +180,15 @@ impl Dispatcher {
         queues.await_peer(token, |topic| limits[topic]);
     }
 
+    /// Returns `true` if a request has a permit that is not available to other peers.
+    pub(super) fn blocks_others(&self, token: RequestToken) -> bool {
+        self.permits.queues.blocks_others(token)
+    }
+
+    pub(super) fn unblock_others(&mut self, token: RequestToken) {
+        self.permits.queues.unblock_others(token);
+    }
+
     /// Ends a request that has no response, and tells the application if it has seen the request.
     pub(super) fn cancel(
         &mut self,
@@ -147,19 +197,37 @@ impl Dispatcher {
         now: Mono,
         events: &mut VecDeque<NodeEvent>,
     ) {
-        self.release(token, exit, now);
-        if self.waiting.remove(&token).is_none() {
-            events.push_back(NodeEvent::Cancelled { token });
+        if self.waiting.remove(&token).is_some() {
+            return self.permits.exit(token, exit, now);
+        }
+
+        self.permits.queues.record(token, exit, now);
+        self.cancelled.insert(token, now + self.handler_timeout);
+        self.expiries.insert((now + self.handler_timeout, token));
+        events.push_back(NodeEvent::Cancelled { token });
+    }
+
+    /// Releases the permit of a request, if it has been cancelled.
+    pub(super) fn end_cancelled(&mut self, token: RequestToken) {
+        if let Some(at) = self.cancelled.remove(&token) {
+            self.expiries.remove(&(at, token));
+            self.permits.queues.remove(token);
         }
     }
 
-    /// Releases a request's permit, if it has one.
+    /// Releases a request's permit, unless the application is still working on a cancelled one.
     pub(super) fn release(&mut self, token: RequestToken, exit: Exit, now: Mono) {
-        self.permits.exit(token, exit, now);
+        if !self.cancelled.contains_key(&token) {
+            self.permits.exit(token, exit, now);
+        }
+    }
+
+    pub(crate) fn take_expired(&mut self) -> bool {
+        std::mem::take(&mut self.has_expired)
     }
 
     pub(crate) fn deadline(&self) -> Option<Mono> {
-        self.permits.deadline()
+        self.expiries.first().map(|(at, _)| *at).into_iter().chain(self.permits.deadline()).min()
     }
 
     pub(crate) fn forget_peers(&mut self, now: Mono) {

@@ -23,7 +23,7 @@
 //! trigger, which a fixed pool of workers would set off without any overload.
 
 use crate::limits::{
-    QUEUE_STANDING_FACTOR, QUEUE_TIME_DIVISOR,
+    PERMITS_RESERVED_DIVISOR, PERMITS_RESERVED_PEERS, QUEUE_STANDING_FACTOR, QUEUE_TIME_DIVISOR,
     fair::{RoundRobin, Usage},
 };
 use ifrit_core::{MemberId, Mono};
@@ -70,6 +70,8 @@ pub(super) struct Queues<K, T> {
     deadlines: BTreeSet<(Mono, T)>,
     /// The queues that may be able to admit a waiting entry.
     changed: BTreeSet<K>,
+    /// Whether several peers share each queue, which therefore keeps a [reserve](Queue::reserve).
+    is_shared: bool,
 }
 
 #[derive(Debug)]
@@ -136,13 +138,33 @@ impl<T: Ord + Copy> Queue<T> {
         Some(now + margin(claim, now)).filter(|at| self.is_standing(&claim.peer, *at))
     }
 
+    /// Returns the permits that `peer` must leave for peers that hold none, because a permit is never
+    /// taken away.
+    fn reserve(&self, peer: &MemberId, capacity: usize) -> usize {
+        let most = capacity / PERMITS_RESERVED_DIVISOR;
+        if most == 0 || self.blocking.of(peer) == 0 {
+            return 0;
+        }
+
+        // Until one of a peer's entries has ended, they may all hang, so it may lose more than `most`.
+        let absent = PERMITS_RESERVED_PEERS.saturating_sub(self.blocking.len());
+        let absent = if self.histories.contains_key(peer) { absent.min(most) } else { absent };
+        absent.max(most / 2)
+    }
+
+    fn has_room(&self, peer: &MemberId, capacity: usize, is_shared: bool) -> bool {
+        let reserve = if is_shared { self.reserve(peer, capacity) } else { 0 };
+        self.blocking.total() + reserve < capacity && self.held.of(peer) < capacity
+    }
+
     /// Returns the peer whose turn it is. A peer that holds half of the capacity lets all others go
     /// first.
-    fn next_peer(&self, capacity: usize) -> Option<MemberId> {
-        let first_below = |limit: usize| {
-            self.waiting.heads().map(|(peer, _)| *peer).find(|peer| self.held.of(peer) < limit)
+    fn next_peer(&self, capacity: usize, is_shared: bool) -> Option<MemberId> {
+        let peers = || {
+            let peers = self.waiting.heads().map(|(peer, _)| *peer);
+            peers.filter(|peer| self.has_room(peer, capacity, is_shared))
         };
-        first_below(capacity.div_ceil(2)).or_else(|| first_below(capacity))
+        peers().find(|peer| self.held.of(peer) < capacity.div_ceil(2)).or_else(|| peers().next())
     }
 }
 
@@ -159,11 +181,16 @@ impl<K, T> Default for Queues<K, T> {
             entries: BTreeMap::new(),
             deadlines: BTreeSet::new(),
             changed: BTreeSet::new(),
+            is_shared: false,
         }
     }
 }
 
 impl<K: Ord + Clone, T: Ord + Copy> Queues<K, T> {
+    pub(super) fn shared() -> Self {
+        Self { is_shared: true, ..Self::default() }
+    }
+
     /// Adds an entry. Returns `true` if it is admitted at once. Otherwise it waits until
     /// [`Queues::next`] returns it.
     ///
@@ -178,9 +205,8 @@ impl<K: Ord + Clone, T: Ord + Copy> Queues<K, T> {
     ) -> bool {
         let Claim { peer, cost, deadline } = claim;
         let queue = self.queues.entry(key.clone()).or_insert_with(Queue::new);
-        let is_admitted = queue.waiting.is_empty()
-            && queue.blocking.total() < capacity
-            && queue.held.of(&peer) < capacity;
+        let is_admitted =
+            queue.waiting.is_empty() && queue.has_room(&peer, capacity, self.is_shared);
 
         let state = if is_admitted {
             queue.blocking.add(&peer, cost);
@@ -222,7 +248,7 @@ impl<K: Ord + Clone, T: Ord + Copy> Queues<K, T> {
     /// Admits the next waiting entry of a queue, if there is capacity for it.
     pub(super) fn admit(&mut self, key: &K, capacity: usize, now: Mono) -> Option<T> {
         let queue = self.queues.get_mut(key).filter(|queue| queue.blocking.total() < capacity)?;
-        let peer = queue.next_peer(capacity)?;
+        let peer = queue.next_peer(capacity, self.is_shared)?;
         let id = match queue.is_standing(&peer, now) {
             true => queue.waiting.items_of(&peer).next_back()?,
             false => queue.waiting.first_of(&peer)?,
@@ -244,33 +270,27 @@ impl<K: Ord + Clone, T: Ord + Copy> Queues<K, T> {
 
     /// Removes an entry, whether it is waiting or admitted. Does nothing if there is no such entry.
     pub(super) fn exit(&mut self, id: T, exit: Exit, now: Mono) {
-        let Some(Entry { key, peer, cost, entered, state }) = self.entries.remove(&id) else {
+        self.record(id, exit, now);
+        self.remove(id);
+    }
+
+    /// Records the outcome that an entry has had for its caller.
+    pub(super) fn record(&mut self, id: T, exit: Exit, now: Mono) {
+        let Some(&Entry { ref key, peer, entered, state, .. }) = self.entries.get(&id) else {
             return;
         };
-        let Some(queue) = self.queues.get_mut(&key) else { return };
+        let Some(queue) = self.queues.get_mut(key) else { return };
 
         let age = now.since(entered);
         let history = queue.histories.entry(peer).or_default();
         let (waited, blames_wait) = match state {
-            State::Waiting { until } => {
-                queue.waiting.remove(&peer, id);
-                self.deadlines.remove(&(until, id));
-                (age, age >= history.waited)
-            }
-            State::Admitted { waited, blocks_others } => {
-                queue.blocking.remove(&peer, if blocks_others { cost } else { 0 });
-                queue.held.remove(&peer, cost);
-
+            State::Waiting { .. } => (age, age >= history.waited),
+            State::Admitted { waited, .. } => {
                 // Cheap requests also overtake one that a long wait has left too little time.
                 let has_hung = history.admitted > entered + waited && waited < age / 2;
                 (waited, age >= history.latency && !has_hung)
             }
         };
-
-        if queue.waiting.is_empty() && queue.held.total() == 0 {
-            self.queues.remove(&key);
-            return;
-        }
 
         if exit == Exit::Done {
             (history.waited, history.latency) = (waited, age);
@@ -278,18 +298,51 @@ impl<K: Ord + Clone, T: Ord + Copy> Queues<K, T> {
         } else if blames_wait && history.standing_until <= now {
             history.standing_until = now + waited * QUEUE_STANDING_FACTOR;
         }
-        self.on_changed(&key);
+    }
+
+    /// Removes an entry without recording an outcome.
+    pub(super) fn remove(&mut self, id: T) {
+        let Some(Entry { key, peer, cost, state, .. }) = self.entries.remove(&id) else { return };
+        let Some(queue) = self.queues.get_mut(&key) else { return };
+
+        match state {
+            State::Waiting { until } => {
+                queue.waiting.remove(&peer, id);
+                self.deadlines.remove(&(until, id));
+            }
+            State::Admitted { blocks_others, .. } => {
+                queue.blocking.remove(&peer, if blocks_others { cost } else { 0 });
+                queue.held.remove(&peer, cost);
+            }
+        }
+
+        if queue.waiting.is_empty() && queue.held.total() == 0 {
+            self.queues.remove(&key);
+        } else {
+            self.on_changed(&key);
+        }
     }
 
     /// Records that the peer now decides when an admitted entry exits. If that peer blocks more
     /// than half of the capacity for others, the entry blocks only that peer from now on.
     pub(super) fn await_peer(&mut self, id: T, capacity: impl FnOnce(&K) -> usize) {
+        let Some(Entry { key, peer, .. }) = self.entries.get(&id) else { return };
+        if self.queues.get(key).is_some_and(|queue| queue.blocking.of(peer) > capacity(key) / 2) {
+            self.unblock_others(id);
+        }
+    }
+
+    pub(super) fn blocks_others(&self, id: T) -> bool {
+        let state = self.entries.get(&id).map(|entry| entry.state);
+        matches!(state, Some(State::Admitted { blocks_others: true, .. }))
+    }
+
+    /// Makes an admitted entry count only against its own peer.
+    pub(super) fn unblock_others(&mut self, id: T) {
         let Some(Entry { key, peer, cost, state, .. }) = self.entries.get_mut(&id) else { return };
         let Some(queue) = self.queues.get_mut(key) else { return };
 
-        if let State::Admitted { blocks_others: blocks_others @ true, .. } = state
-            && queue.blocking.of(peer) > capacity(key) / 2
-        {
+        if let State::Admitted { blocks_others: blocks_others @ true, .. } = state {
             *blocks_others = false;
             queue.blocking.remove(peer, *cost);
             self.changed.insert(key.clone());

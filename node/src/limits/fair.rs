@@ -1,5 +1,5 @@
 //! Shares a resource fairly: [`Budget`] decides who may take more, and [`RoundRobin`] and
-//! [`PeerQueue`] decide who is next among those that wait.
+//! [`PeerQueue`] decide who is next among those that wait. [`BudgetQueue`] combines them.
 //!
 //! A party may take more of a budget only while it holds less than remains free. This is the
 //! dynamic threshold of Choudhury and Hahne (1998). It needs no knowledge of how many parties there
@@ -19,6 +19,7 @@
 //!
 //! Carol comes last but gets more than Bob, because she does not share a topic with Alice.
 
+use crate::types::flow::Flow;
 use ifrit_core::MemberId;
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
@@ -108,11 +109,6 @@ impl<G: Ord + Clone, F: Ord + Clone> Budget<G, F> {
         self.capacity
     }
 
-    /// Returns `true` if no flow may take more.
-    pub fn is_full(&self) -> bool {
-        self.used >= self.capacity
-    }
-
     /// Returns the amount that a flow holds.
     pub(crate) fn held(&self, group: &G, flow: &F) -> usize {
         self.groups.get(group).map_or(0, |usage| usage.of(flow))
@@ -159,7 +155,7 @@ impl<G: Ord + Clone, F: Ord + Clone> Budget<G, F> {
 
 /// A queue in which flows take turns. Within a flow, the lowest item is first.
 #[derive(Debug)]
-pub struct RoundRobin<F, T> {
+pub(crate) struct RoundRobin<F, T> {
     flows: BTreeMap<F, FlowQueue<T>>,
     /// The flows that have items, in the order of their turns.
     turns: BTreeMap<u64, F>,
@@ -182,12 +178,12 @@ impl<F, T> Default for RoundRobin<F, T> {
 
 impl<F: Ord + Clone, T: Ord + Copy> RoundRobin<F, T> {
     /// Returns `true` if there is no item.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.flows.is_empty()
     }
 
     /// Adds an item. A flow that had none gets the last turn.
-    pub fn push(&mut self, flow: F, item: T) {
+    pub(crate) fn push(&mut self, flow: F, item: T) {
         let queue = match self.flows.entry(flow) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => {
@@ -200,7 +196,7 @@ impl<F: Ord + Clone, T: Ord + Copy> RoundRobin<F, T> {
     }
 
     /// Removes an item, if it is queued.
-    pub fn remove(&mut self, flow: &F, item: T) {
+    pub(crate) fn remove(&mut self, flow: &F, item: T) {
         let Some(queue) = self.flows.get_mut(flow) else { return };
         queue.items.remove(&item);
         if queue.items.is_empty() {
@@ -210,7 +206,7 @@ impl<F: Ord + Clone, T: Ord + Copy> RoundRobin<F, T> {
     }
 
     /// Returns the first item of a flow.
-    pub fn first_of(&self, flow: &F) -> Option<T> {
+    pub(crate) fn first_of(&self, flow: &F) -> Option<T> {
         self.flows.get(flow)?.items.first().copied()
     }
 
@@ -220,12 +216,12 @@ impl<F: Ord + Clone, T: Ord + Copy> RoundRobin<F, T> {
     }
 
     /// Returns each flow with its first item, in the order of their turns.
-    pub fn heads(&self) -> impl Iterator<Item = (&F, T)> {
+    pub(crate) fn heads(&self) -> impl Iterator<Item = (&F, T)> {
         self.turns.values().filter_map(|flow| Some((flow, self.first_of(flow)?)))
     }
 
     /// Gives a flow the last turn.
-    pub fn end_turn(&mut self, flow: &F) {
+    pub(crate) fn end_turn(&mut self, flow: &F) {
         let Some(queue) = self.flows.get_mut(flow) else { return };
         let Some(flow) = self.turns.remove(&queue.turn) else { return };
 
@@ -237,7 +233,7 @@ impl<F: Ord + Clone, T: Ord + Copy> RoundRobin<F, T> {
     /// Removes and returns the first item of the next flow that `admits` accepts, and ends that
     /// flow's turn. The other flows keep their turns. Each search is bounded, but successive
     /// searches cover all flows.
-    pub fn next_admitted(&mut self, mut admits: impl FnMut(&F) -> bool) -> Option<(F, T)> {
+    pub(crate) fn next_admitted(&mut self, mut admits: impl FnMut(&F) -> bool) -> Option<(F, T)> {
         let flow = self.find(&mut admits)?;
         let item = self.first_of(&flow)?;
 
@@ -278,11 +274,47 @@ impl<F: Ord + Clone, T: Ord + Copy> RoundRobin<F, T> {
     }
 }
 
-impl<G: Ord + Clone, T> RoundRobin<(G, MemberId), T> {
-    /// Returns a flow of `group` that has items.
-    pub fn any_of(&self, group: &G) -> Option<&(G, MemberId)> {
-        let (flow, _) = self.flows.range((group.clone(), MemberId([0; 32]))..).next()?;
-        (flow.0 == *group).then_some(flow)
+/// A budget for what peers send, and the queue of the items that wait for it.
+#[derive(Debug)]
+pub(crate) struct BudgetQueue<G, F, T> {
+    pub(crate) budget: Budget<G, F>,
+    pub(crate) waiting: PeerQueue<Flow, T>,
+    /// Says which of a peer and its flow is the budget's group.
+    group_first: for<'a> fn(&'a MemberId, &'a Flow) -> (&'a G, &'a F),
+}
+
+impl<G: Ord + Clone, F: Ord + Clone, T: Ord + Copy> BudgetQueue<G, F, T> {
+    pub(crate) fn new(
+        capacity: usize,
+        group_first: for<'a> fn(&'a MemberId, &'a Flow) -> (&'a G, &'a F),
+    ) -> Self {
+        Self { budget: Budget::new(capacity), waiting: PeerQueue::default(), group_first }
+    }
+
+    /// Dequeues the next item that has a share of the budget, and passes the caller's own tests. The
+    /// search is bounded, but includes `peer` and `flow`, which have released capacity, and another
+    /// peer that waits in that flow.
+    pub(crate) fn next(
+        &mut self,
+        (peer, flow): (&MemberId, &Flow),
+        admits_peer: impl Fn(&Budget<G, F>, &MemberId) -> bool,
+        is_ready: impl Fn(&MemberId, &Flow) -> bool,
+    ) -> Option<T> {
+        let Self { budget, waiting, group_first } = self;
+        let admits_peer = |peer: &MemberId| admits_peer(budget, peer);
+        let admits_flow = |peer: &MemberId, flow: &Flow| {
+            let (group, member) = group_first(peer, flow);
+            budget.admits(group, member) && is_ready(peer, flow)
+        };
+
+        [Some(*peer), waiting.any_peer_of(flow)].into_iter().flatten().find_map(|peer| {
+            waiting.next_admitted(peer, admits_peer, admits_flow).or_else(|| {
+                let item = waiting.first_of(&peer, flow);
+                let item = item.filter(|_| admits_peer(&peer) && admits_flow(&peer, flow))?;
+                waiting.remove(&peer, flow, item);
+                Some(item)
+            })
+        })
     }
 }
 

@@ -11,6 +11,8 @@ pub(super) enum Awaitable {
     /// The core tracks these writes itself.
     Persist,
     Ca,
+    /// The response to a cancelled request, whose permit has the deadline.
+    Response,
     /// The progress of the monotonic clock, which has no deadline.
     Clock,
 }
@@ -56,6 +58,9 @@ impl Awaited {
             }
             Awaitable::Clock => {
                 "the monotonic clock stands still, so crashes are not detected: read it with Now::from_std and a fixed origin"
+            }
+            Awaitable::Response => {
+                "NodeEvent::Cancelled has had no Requests::respond, so its permit was blocked until it expired"
             }
             Awaitable::Ca => {
                 "NodeOutput::Ca has no NodeInput::Ca yet, so the certificate is not renewed and revocations are not fetched"

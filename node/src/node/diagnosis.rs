@@ -58,16 +58,7 @@ impl Node {
             self.report(Problem::SeedsUnreachable { seeds: self.seeds.describe() });
         }
 
-        let (outgoing, incoming) = self.app.review_requests(now.mono);
-        match outgoing {
-            Some(topic) => self.report(Problem::OutgoingTimeouts { topic: topic.as_str().into() }),
-            None => self.resolve(ProblemKind::OutgoingTimeouts),
-        }
-        match incoming {
-            Some(topic) => self.report(Problem::IncomingTimeouts { topic: topic.as_str().into() }),
-            None => self.resolve(ProblemKind::IncomingTimeouts),
-        }
-
+        self.app.forget_peers(now.mono);
         for event in self.problems.review(&self.protocol.view(), now.mono) {
             self.emit(event);
         }

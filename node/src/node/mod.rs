@@ -4,9 +4,13 @@
 mod addresses;
 mod api;
 mod awaited;
+mod calls;
 mod config;
 mod diagnosis;
 mod lookups;
+pub(crate) mod owners;
+#[cfg(any(test, feature = "raw-frames"))]
+mod raw;
 mod renewal;
 mod seeds;
 mod shutdown;
@@ -30,33 +34,29 @@ use self::{
     shutdown::Shutdown,
 };
 use crate::{
-    app::{
-        App, AppSigner, BroadcastError, NodeEvent, Quorum, Requests, Session, SignatureStatus,
-        Stream, StreamId, Unfinished,
-    },
+    app::{App, AppSigner, NodeEvent},
     diagnostics::{
         history::History,
         offenders::Offenders,
         stats::{NodeCounters, Queue},
     },
-    limits::{GOSSIP_MAX, RECORD_WAITING_MAX, TURN_WORK},
+    limits::{RECORD_WAITING_MAX, TURN_WORK},
     pki::verifier::RingVerifier,
     renewal::{CaRequest, CaSchedule, Contacts},
     transport::{self, Packet, provider},
-    types::{addr::own_addrs, problems::Problems, topic::Topic},
+    types::{addr::own_addrs, problems::Problems},
 };
-use bytes::Bytes;
 use ifrit_core::{
-    Config, ConfigError, Inbox, Input as CoreInput, LocalIdentity, MemberId, Mono, Now,
-    PersistedState, Protocol, Refused, Rng, RngSeed, SEEDS_MAX, SendError, WaitReason, Wall,
-    crypto::Signature, internals::ClockWatchdog, recorder::Recorder, view::View,
+    Config, ConfigError, Input as CoreInput, LocalIdentity, MemberId, Mono, Now, PersistedState,
+    Protocol, Refused, Rng, RngSeed, SEEDS_MAX, WaitReason, Wall, internals::ClockWatchdog,
+    recorder::Recorder, view::View,
 };
 use rustls::crypto::CryptoProvider;
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     net::{IpAddr, SocketAddr},
     sync::Arc,
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 /// An owned [`NodeOutput`], queued for the next [`Node::poll`].
@@ -73,10 +73,32 @@ type CoreParts = (Protocol, Option<Box<Recorder>>);
 
 /// A cluster member, implemented as a state machine that performs no I/O.
 ///
-/// Pass every input to [`Node::handle`], then call [`Node::poll`] until it returns
-/// [`NodeOutput::Wait`], and wake the node at the returned deadline. Every call takes the current
-/// time on both clocks. If the monotonic clock goes backwards, it is treated as not having
-/// advanced.
+/// # Calling contract
+/// 1. Pass each packet, result and expired deadline to [`Node::handle`].
+/// 2. After that, and after any other method that takes `&mut self`, call [`Node::poll`] until it
+///    returns [`NodeOutput::Wait`]. Perform each output.
+/// 3. Sleep until there is input, or until the deadline in `Wait`.
+///
+/// Every method takes the current time on both clocks. If the monotonic clock goes backwards, it is
+/// treated as not having advanced.
+///
+/// ## Outgoing calls
+/// A call returns an id, waits in the node until there is capacity, and ends in exactly one event with
+/// that id. The event also reports every error, including `Busy` if the waiting calls exceed
+/// [`NodeLimits::outgoing_bytes`](crate::NodeLimits::outgoing_bytes).
+/// [`Requests::cancel`](crate::Requests::cancel) ends a call early. A shutdown waits for all calls, so
+/// after [`NodeEvent::Stopping`], make only those that your accepted work needs.
+///
+/// | call | outcome |
+/// |---|---|
+/// | [`Requests::send`](crate::Requests::send) | [`NodeEvent::Reply`] |
+/// | [`Node::send`] | [`NodeEvent::Sent`] |
+/// | [`Node::broadcast`] | [`NodeEvent::Published`] |
+///
+/// ## Incoming requests
+/// Give each topic that you serve a [concurrency](crate::Requests::set_handler_concurrency), and
+/// [respond](crate::Requests::respond) to every [`NodeEvent::Request`], even after
+/// [`NodeEvent::Cancelled`].
 #[derive(Debug)]
 pub struct Node {
     protocol: Protocol,
@@ -96,9 +118,6 @@ pub struct Node {
     clock_watchdog: ClockWatchdog,
     /// Time of the latest request to the CA.
     ca_requested: Wall,
-    /// Recipients of the messages that have no outcome yet, by token.
-    messages: BTreeMap<u64, MemberId>,
-    next_message: u64,
     history: History,
     offenders: Offenders,
     problems: Problems,
@@ -300,8 +319,6 @@ impl Node {
             awaited: Awaited::default(),
             clock_watchdog: ClockWatchdog::default(),
             ca_requested: now.wall,
-            messages: BTreeMap::new(),
-            next_message: 0,
             history: History::new(config.limits.history),
             pending: VecDeque::new(),
             packet: None,
@@ -506,160 +523,6 @@ impl Node {
         &self.history
     }
 
-    /// Returns a handle for sending, cancelling and responding to requests.
-    ///
-    /// ```
-    /// # use {ifrit_core::{MemberId, Now}, ifrit_node::{Node, Target}, std::time::Duration};
-    /// # fn example(node: &mut Node, now: Now, peer: MemberId) {
-    /// let timeout = Duration::from_secs(10);
-    /// let hello = node.requests(now).send(peer, "hello".into(), timeout);
-    /// let ping = node.requests(now).send(Target::Echo(peer), "".into(), timeout);
-    /// # }
-    /// ```
-    pub fn requests(&mut self, now: Now) -> Requests<'_> {
-        self.session(now).requests()
-    }
-
-    /// Sends a one-way message of up to [`MESSAGE_MAX`](ifrit_core::MESSAGE_MAX) bytes to any
-    /// member, with the guarantees of [`CoreInput::Send`]. Exactly one [`NodeEvent::Sent`] with the
-    /// returned token follows.
-    ///
-    /// # Errors
-    /// If an error is returned, nothing was sent. After [`Refused::Backpressure`], retry once a
-    /// `Sent` event has arrived, or after 100 ms.
-    pub fn send(&mut self, now: Now, to: MemberId, bytes: &[u8]) -> Result<u64, Refused> {
-        let now = self.advance(now);
-        if self.stopped {
-            return Err(Refused::Left);
-        }
-
-        let token = self.next_message;
-        self.core(now, CoreInput::Send { to, token, bytes })?;
-
-        self.next_message += 1;
-        self.messages.insert(token, to);
-        Ok(token)
-    }
-
-    /// Sets what happens to incoming messages. By default they are delivered as
-    /// [`NodeEvent::Message`].
-    pub fn set_inbox(&mut self, now: Now, inbox: Inbox) {
-        let now = self.advance(now);
-
-        // Once the node refuses new work, the inbox stays closed.
-        if self.shutdown_phase() < ShutdownPhase::Finishing {
-            // This input is never rejected.
-            let _ = self.core(now, CoreInput::SetInbox(inbox));
-        }
-    }
-
-    /// Responds to the oldest unanswered message from `to`, if the inbox is [`Inbox::Manual`].
-    pub fn respond_to_message(&mut self, now: Now, to: MemberId, is_accepted: bool) {
-        let now = self.advance(now);
-
-        // This input is never rejected.
-        let _ = self.core(now, CoreInput::Respond { to, is_accepted });
-    }
-
-    /// Opens a message stream, and dials the member if there is no link to it. Exactly one
-    /// [`StreamEvent::Connected`](crate::StreamEvent::Connected) follows, within `timeout`. The
-    /// event reports success once the member has accepted the stream, which takes one round trip if
-    /// the member has capacity.
-    pub fn open_stream(&mut self, now: Now, to: MemberId, timeout: Duration) -> StreamId {
-        self.open_stream_on_topic(now, to, Topic::default(), timeout)
-    }
-
-    /// Like [`Node::open_stream`], but addressed to a topic on the recipient.
-    pub fn open_stream_on_topic(
-        &mut self,
-        now: Now,
-        to: MemberId,
-        topic: Topic,
-        timeout: Duration,
-    ) -> StreamId {
-        self.session(now).open_stream(to, topic, timeout)
-    }
-
-    /// Returns a handle to a message stream.
-    pub fn stream(&mut self, now: Now, id: StreamId) -> Stream<'_> {
-        let now = self.advance(now);
-        self.app
-            .session(now, &mut self.transport, &self.protocol, &mut self.offenders)
-            .stream(id, &mut self.budget)
-    }
-
-    pub(crate) fn session(&mut self, now: Now) -> Session<'_> {
-        let now = self.advance(now);
-        self.app.session(now, &mut self.transport, &self.protocol, &mut self.offenders)
-    }
-
-    /// Signs application data with this member's key. Any member can verify the 64-byte signature
-    /// with [`Node::verify`]. The data is always signed together with a domain separation prefix
-    /// (see [`records`](ifrit_core::records)), so it is safe to sign untrusted input.
-    pub fn sign(&self, bytes: &[u8]) -> Signature {
-        self.app.signer().sign(bytes)
-    }
-
-    /// Verifies that the application of member `id` signed `bytes`. Costs one signature check and
-    /// no network traffic.
-    pub fn verify(&self, id: &MemberId, bytes: &[u8], signature: &Signature) -> SignatureStatus {
-        self.app.signer().verify(id, self.view().key(id), bytes, signature)
-    }
-
-    /// Broadcasts `body` to all members and returns its sequence number within its series. A
-    /// *series* consists of the broadcasts that this member has sent on one topic since it started.
-    ///
-    /// Each member receives the broadcasts of a series once and in order, provided that a path of
-    /// correct members connects it to this member. Members that were partitioned or restarted
-    /// receive the broadcasts that are still retained.
-    ///
-    /// `body` is limited to [`BROADCAST_MAX`](ifrit_core::BROADCAST_MAX) bytes. The sender receives
-    /// no event for its own broadcast. End the node with [`Node::leave`] or [`Node::stop`],
-    /// or its last broadcasts may be lost.
-    ///
-    /// # Errors
-    /// If an error is returned, nothing was sent.
-    pub fn broadcast(&mut self, now: Now, body: &[u8]) -> Result<u64, BroadcastError> {
-        self.broadcast_on_topic(now, &Topic::default(), body)
-    }
-
-    /// Like [`Node::broadcast`], but addressed to a topic.
-    ///
-    /// # Errors
-    /// If an error is returned, nothing was sent.
-    pub fn broadcast_on_topic(
-        &mut self,
-        now: Now,
-        topic: &Topic,
-        body: &[u8],
-    ) -> Result<u64, BroadcastError> {
-        if self.ca.is_leaving() {
-            return Err(BroadcastError::Stopped);
-        }
-        self.session(now).broadcast(topic, body)
-    }
-
-    /// Sets the application's gossip payload, or stops gossiping if `content` is `None`. Once per
-    /// [interval](NodeConfig::gossip_interval), the payload is sent to the closest live member in
-    /// each direction on one ring, cycling through the rings. The recipients get
-    /// [`NodeEvent::Gossip`], and their responses are reported as [`NodeEvent::GossipReply`]. Lost
-    /// gossip is not retransmitted, and an unresponsive neighbour does not delay gossip to other
-    /// members.
-    ///
-    /// # Errors
-    /// Fails if `content` exceeds [`GOSSIP_MAX`]. The previous payload then remains in effect.
-    pub fn set_gossip(&mut self, now: Now, content: Option<Bytes>) -> Result<(), Refused> {
-        self.advance(now);
-        if self.app.set_gossip(content) {
-            Ok(())
-        } else {
-            Err(Refused::TooLarge {
-                what: "the size in bytes of the gossip content",
-                limit: GOSSIP_MAX,
-            })
-        }
-    }
-
     /// Replaces the configured seeds. Only the first [`SEEDS_MAX`] are used.
     pub fn set_seeds(&mut self, now: Now, seeds: Vec<String>) {
         self.seeds.set_configured(seeds);
@@ -681,32 +544,6 @@ impl Node {
         self.update_seeds(now);
     }
 
-    /// Sends `frame` to a member as if the core had produced it. Returns `false` if there is no
-    /// link or the lane is full.
-    ///
-    /// Intended for demonstrations and tests of Byzantine members. Peers cannot trigger this, and
-    /// an attacker with this member's key could do the same anyway.
-    #[cfg(any(test, feature = "raw-frames"))]
-    #[doc(hidden)]
-    pub fn send_raw(
-        &mut self,
-        now: Now,
-        to: MemberId,
-        lane: ifrit_core::Lane,
-        frame: &[u8],
-    ) -> bool {
-        let now = self.advance(now);
-        self.transport.has_capacity(&to, lane) && self.transport.send_frame(now, to, lane, frame)
-    }
-
-    /// Like [`Node::send_raw`], but sends an unreliable datagram over the link.
-    #[cfg(feature = "raw-frames")]
-    #[doc(hidden)]
-    pub fn send_raw_datagram(&mut self, now: Now, to: MemberId, datagram: &[u8]) -> bool {
-        let now = self.advance(now);
-        self.transport.send_ping(now, to, datagram)
-    }
-
     /// Notifies the node that its local address has changed, because the socket was rebound or the
     /// host has moved. Outgoing links survive the change; incoming links are lost and dialled
     /// again. To advertise the new address, use
@@ -714,21 +551,6 @@ impl Node {
     pub fn local_address_changed(&mut self, now: Now) {
         let now = self.advance(now);
         self.transport.on_local_address_changed(now);
-    }
-
-    /// Returns the work that would be cut off if the node stopped now. Broadcasts are confirmed
-    /// only during a shutdown. Takes O(streams + neighbours) time.
-    pub fn unfinished(&self) -> Unfinished {
-        let view = self.view();
-        let neighbours = view.neighbours().copied().filter(|id| self.transport.is_up(id)).collect();
-        let peers = self.count_peers();
-        let quorum = Quorum { neighbours, contacts: view.params().contacts, peers };
-
-        // If any peer may be running, the values need a confirmation even without a neighbour.
-        let confirmations = quorum.neighbours.len().min(quorum.contacts).max(peers.min(1));
-        let values = view.has_unconfirmed_values(confirmations);
-
-        Unfinished { messages: self.messages.len(), values, ..self.app.unfinished(&quorum) }
     }
 
     /// Counts the other members that may be running. Those that are down may only be on the other
@@ -766,11 +588,6 @@ impl Node {
             self.save_delivered();
             // Report the outcomes that the core already knows before giving up on the rest.
             self.execute_actions(now);
-        }
-
-        for (token, to) in std::mem::take(&mut self.messages) {
-            let result = Err(SendError::Lost);
-            self.pending.push_back(PendingOutput::Notify(NodeEvent::Sent { to, token, result }));
         }
 
         self.stopped = true;

@@ -6,7 +6,7 @@
 //! ```
 
 use super::{Node, PendingOutput, Save};
-use crate::app::{NodeEvent, Unfinished};
+use crate::app::{NodeEvent, Quorum, Unfinished};
 use ifrit_core::{Command, Inbox, Mono, Now};
 use std::time::Duration;
 
@@ -73,7 +73,7 @@ impl Node {
     /// Leaves the cluster in order. Keep running the event loop until [`NodeEvent::Stopped`].
     ///
     /// The member first sets its draining flag, and serves until that has spread. It then refuses
-    /// new work, finishes the work that it has accepted, and hands its broadcasts and values to its
+    /// the work that has not reached the application, finishes the rest and its own calls, and hands its broadcasts and values to its
     /// neighbours. Together, these steps take at most `drain_timeout`. Finally, the member tells
     /// the others that it has left.
     ///
@@ -116,6 +116,21 @@ impl Node {
                 }
             }
         }
+    }
+
+    /// Returns the work that would be cut off if the node stopped now. Broadcasts are confirmed
+    /// only during a shutdown. Takes O(streams + neighbours) time.
+    pub fn unfinished(&self) -> Unfinished {
+        let view = self.view();
+        let neighbours = view.neighbours().copied().filter(|id| self.transport.is_up(id)).collect();
+        let peers = self.count_peers();
+        let quorum = Quorum { neighbours, contacts: view.params().contacts, peers };
+
+        // If any peer may be running, the values need a confirmation even without a neighbour.
+        let confirmations = quorum.neighbours.len().min(quorum.contacts).max(peers.min(1));
+        let values = view.has_unconfirmed_values(confirmations);
+
+        Unfinished { values, ..self.app.unfinished(view.me(), &quorum) }
     }
 
     /// Sets the work that a shutdown must wait for in addition to [`Node::unfinished`], such as
@@ -198,6 +213,7 @@ impl Node {
 
     fn end_finishing(&mut self, now: Now) {
         let cut_off = self.awaited_work();
+        self.session(now).end_drain();
         if !cut_off.is_empty() {
             tracing::warn!("shutting down before all work is complete; {cut_off}");
         }

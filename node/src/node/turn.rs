@@ -3,7 +3,7 @@
 use super::{Node, PendingOutput, Save, WaitFor, Wills, addresses::Advertised, awaited::Awaitable};
 use crate::{
     Event, Problem, ProblemKind,
-    app::NodeEvent,
+    app::{NodeEvent, RequestId},
     diagnostics::offenders::Offence,
     limits::{
         CONFIRM_INTERVAL, REFUSED_RETRY, RETIRED_LINK_GOSSIP_TIMES, TURN_WORK, WAKES_PER_PATIENCE,
@@ -199,11 +199,27 @@ impl Node {
         self.dispatch_link_event(now)
             || self.execute_actions(now)
             || self.wake_core(now)
+            || self.offer_message(now)
+            || self.publish(now)
             || self.request_link(now)
             || self.review_links(now)
             || (!self.is_blocked && self.read_streams(now))
             // Transmit last, so that this turn's output is coalesced into a single packet.
             || self.transport.transmit(now)
+    }
+
+    /// Offers a waiting message to the core. Returns `false` if there is none.
+    fn offer_message(&mut self, now: Now) -> bool {
+        let Some((id, to, body)) = self.app.next_message() else { return false };
+        let result = self.core(now, CoreInput::Send { to, token: id.0, bytes: &body });
+        self.session(now).on_message_offered(id, result);
+        true
+    }
+
+    /// Sends the broadcasts that are due. Returns `false` if there is none.
+    fn publish(&mut self, now: Now) -> bool {
+        let has_left = self.ca.is_leaving();
+        self.app.is_broadcast_due(now.mono) && self.session(now).publish(has_left)
     }
 
     /// Asks the core for a link that requests or streams are waiting for. Returns `false` if there
@@ -510,9 +526,9 @@ impl Node {
             Notification::Message { from, bytes } => {
                 NodeEvent::Message { from, body: Bytes::from_owner(bytes) }
             }
-            Notification::Sent { to, token, result } => {
-                self.messages.remove(&token);
-                NodeEvent::Sent { to, token, result }
+            Notification::Sent { token, result, .. } => {
+                self.session(now).on_message_ended(RequestId(token), result.map_err(Into::into));
+                return;
             }
             Notification::Link { member, result } => {
                 self.session(now).on_link_result(member, result);
@@ -611,6 +627,10 @@ impl Node {
     /// Warns about outputs whose result is overdue. A request to the CA then counts as failed, so
     /// that a single lost result does not end all renewals.
     pub(super) fn warn_if_unreported(&mut self, now: Now) {
+        if self.app.take_expired_permit() {
+            self.warn(Awaitable::Response);
+        }
+
         while !self.stopped
             && let Some(output) = self.awaited.take_overdue(now.mono)
         {

@@ -139,21 +139,6 @@ pub enum Problem {
     ///
     /// Ends 70 s after the last such wait.
     ValuesDelayed,
-    /// Most of this member's requests on a topic have timed out or been cancelled for ten seconds.
-    ///
-    /// Ends when that has not been so for five seconds, or the topic has been idle for 15.
-    OutgoingTimeouts {
-        /// One such topic.
-        topic: String,
-    },
-    /// Most of the requests that this member has received on a topic have timed out or been
-    /// cancelled for ten seconds.
-    ///
-    /// Ends like [`Problem::OutgoingTimeouts`].
-    IncomingTimeouts {
-        /// One such topic.
-        topic: String,
-    },
     /// No seed responds, apart from any that decline to sync, probably because they have not joined
     /// either. The member keeps retrying.
     ///
@@ -255,8 +240,6 @@ impl Problem {
             | Self::RuntimeBlocked
             | Self::SelfDrained
             | Self::ValuesDelayed
-            | Self::OutgoingTimeouts { .. }
-            | Self::IncomingTimeouts { .. }
             | Self::SeedsUnreachable { .. }
             | Self::CaUnreachable { .. }
             | Self::CaRefused { .. }
@@ -301,17 +284,6 @@ impl fmt::Display for Problem {
                 "changes of this member's values wait for more than a second, because they exceed its share of the \
                  value rate: make fewer changes, batch them with `Values::update`, or raise the rate with \
                  `ifrit ca rotate --values-rate` (not in an open cluster); use a tag or the draining flag for readiness",
-            ),
-            Self::OutgoingTimeouts { topic } => write!(
-                f,
-                "most requests that this member sends on topic {topic:?} time out or are cancelled: if their handlers \
-                 or this host's link are overloaded, set a limit with `Handlers::concurrency` on the recipients, or \
-                 with `TopicClient::set_concurrency` here"
-            ),
-            Self::IncomingTimeouts { topic } => write!(
-                f,
-                "most requests that this member receives on topic {topic:?} time out or are cancelled: if their \
-                 handler or this host's link is overloaded, set or lower its limit with `Handlers::concurrency`"
             ),
             Self::NoLink { member, reason } => write!(
                 f,
@@ -453,8 +425,6 @@ impl ProblemKind {
             Self::RuntimeBlocked => "the application's runtime starts handlers again",
             Self::SelfDrained => "this member no longer drains itself for packet loss",
             Self::ValuesDelayed => "changes of this member's values no longer wait",
-            Self::OutgoingTimeouts => "this member's requests no longer mostly time out",
-            Self::IncomingTimeouts => "requests to this member no longer mostly time out",
             Self::Lossy => "is no longer seen to lose pings",
             Self::NoLink => "has no more failing connection attempts",
             Self::Unreachable => "answers directly again",

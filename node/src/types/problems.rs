@@ -258,8 +258,6 @@ fn has_ended(open: &OpenProblem, member: MemberId, view: &View<'_>, is_duplicate
         ProblemKind::SendFailed
         | ProblemKind::SaveFailed
         | ProblemKind::RuntimeBlocked
-        | ProblemKind::OutgoingTimeouts
-        | ProblemKind::IncomingTimeouts
         | ProblemKind::CaUnreachable
         | ProblemKind::CaRefused
         | ProblemKind::RenewalFailed

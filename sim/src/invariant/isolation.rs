@@ -210,12 +210,7 @@ pub(super) fn is_shed(snapshot: &WorldSnapshot<'_>, flow: &Flow, to: usize, call
 
 /// Returns `true` if the scenario's own figures allow a request of `flow` that begins `at` to fail
 /// after it has waited in a queue.
-pub(super) fn may_wait_in_vain(
-    snapshot: &WorldSnapshot<'_>,
-    flow: &Flow,
-    to: usize,
-    at: Mono,
-) -> bool {
+fn may_wait_in_vain(snapshot: &WorldSnapshot<'_>, flow: &Flow, to: usize, at: Mono) -> bool {
     let load = &*flow.load;
 
     // Loss and jitter can make a transfer arbitrarily slow.

@@ -5,19 +5,16 @@
 //!   first stress, in addition to the probes for members that stay down.
 //! - Each member sees exactly the running members as live.
 //! - No member is slowed down or has drained itself, and every problem that has opened since the
-//!   first stress has closed. Timeouts may be reported for as long as the scenario overloads their
-//!   topic, and delayed values for as long as it exceeds their budget.
+//!   first stress has closed. Delayed values may be reported for as long as the scenario exceeds
+//!   their budget.
 //!
 //! This applies to up to 100 members. A link that is narrower than
 //! [the rule](crate::world::snapshot::settling::LinkRule::narrow) is a lasting stress.
 
-use super::{
-    Findings, Invariant, isolation::may_wait_in_vain, lost::is_connected, recovery::MEMBERS_MAX,
-};
+use super::{Findings, Invariant, lost::is_connected, recovery::MEMBERS_MAX};
 use crate::{
     wire::PROBE_LEN,
     world::{
-        loads::{CallKind, Flow, Workload},
         net::UDP_OVERHEAD,
         snapshot::{MemberFacts, WorldSnapshot},
     },
@@ -36,8 +33,6 @@ const WINDOW: Duration = Duration::from_secs(10);
 /// Time between two rounds of healing, in gossip times. It is repeated here, so that more frequent
 /// rounds cannot excuse their own traffic.
 const HEALING_GOSSIP_TIMES: u32 = 4;
-/// Time for which timeouts are still reported after the last one.
-const TIMEOUTS_REPORTED: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Default)]
 pub(super) struct Settles {
@@ -148,39 +143,13 @@ impl Settles {
         }
 
         // A member that has no way to the others is right to report problems.
-        let mut problems = snapshot
-            .world
-            .problems(member)
-            .filter(|it| !is_due_to_load(snapshot, member, &it.problem));
+        let mut problems = snapshot.world.problems(member).filter(|it| {
+            it.problem != Problem::ValuesDelayed || !has_overdrawn_recently(snapshot, member)
+        });
         let open =
             problems.find(|it| !self.problems_before.contains(&(member, it.problem.kind())))?;
         is_connected(snapshot, member, None).then(|| format!("reports that {}", open.problem))
     }
-}
-
-/// Returns `true` for a report of delayed values, or of timeouts, during or just after a load that
-/// can cause it.
-fn is_due_to_load(snapshot: &WorldSnapshot<'_>, member: usize, problem: &Problem) -> bool {
-    let (topic, is_outgoing) = match problem {
-        Problem::OutgoingTimeouts { topic } => (topic, true),
-        Problem::IncomingTimeouts { topic } => (topic, false),
-        Problem::ValuesDelayed => return has_overdrawn_recently(snapshot, member),
-        _ => return false,
-    };
-
-    let now = snapshot.now();
-    snapshot.world.loads.flows.iter().any(|flow @ Flow { load, from, to, began }| {
-        let to = to.unwrap_or(member);
-        let is_involved = member == if is_outgoing { *from } else { to };
-        let is_recent = now <= *began + load.span + load.timeout + TIMEOUTS_REPORTED;
-
-        is_involved
-            && is_recent
-            && load.call == CallKind::Request
-            && *topic == Workload::topic_name(load.topic)
-            && (load.cancel_after.is_some()
-                || may_wait_in_vain(snapshot, flow, to, (*began + load.span).min(now)))
-    })
 }
 
 /// Returns `true` if the scenario has recently published more than a member's budget allows.

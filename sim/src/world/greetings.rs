@@ -4,6 +4,7 @@
 //! each is the first to use the link.
 
 use super::{World, client::GREETING, process::Program};
+use core::time::Duration;
 use ifrit_core::{Input, Mono, Notification};
 use std::collections::BTreeMap;
 
@@ -108,9 +109,12 @@ impl World {
             }
             Some(Program::Quic(_)) => {
                 // A node chooses its own tokens.
-                let sent = process.with_node(|node| node.send(now, to, GREETING)).expect("it runs");
-                self.greetings.pending.extend(sent.map(|token| ((from, token), greeting)));
-                sent.err()
+                let send = |node: &mut ifrit_node::Node| {
+                    node.send(now, to, GREETING.into(), Duration::MAX)
+                };
+                let id = process.with_node(send).expect("it runs");
+                self.greetings.pending.insert((from, id.0), greeting);
+                None
             }
             _ => {
                 let token = self.greetings.begin(greeting);

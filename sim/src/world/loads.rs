@@ -28,8 +28,10 @@ pub(crate) struct Workload {
 impl Workload {
     /// Number of topics for which clients have handlers.
     pub(crate) const TOPICS: u8 = 9;
-    /// The topic whose request handler has a concurrency limit, and that limit.
+    /// The topic whose request handler has a low concurrency limit, and that limit.
     pub(crate) const LIMITED: (u8, usize) = (8, 4);
+    /// The limit of the other topics, which is higher than a few members' requests in flight.
+    pub(crate) const HIGH_LIMIT: usize = 8192;
 
     pub(crate) fn topic_name(number: u8) -> String {
         format!("load-{number}")

@@ -367,16 +367,18 @@ impl World {
     /// # Errors
     /// Returns an error if the member rejects the message.
     pub fn send_message(&mut self, node: usize, to: usize, bytes: &[u8]) -> Result<(), Refused> {
-        let to = self.id(to);
+        let (to, now) = (self.id(to), self.clocks(node));
         match &mut self.processes[node].program {
             Some(Program::Client(client)) => {
                 let result = client.send(to, bytes);
                 self.wake_clients();
                 result
             }
-            Some(Program::Quic(_)) => self
-                .with_node(node, |node, now| node.send(now, to, bytes).map(drop))
-                .unwrap_or(Ok(())),
+            Some(Program::Quic(quic)) => {
+                let result = quic.send(now, to, bytes);
+                self.drain_actions(node);
+                result
+            }
             _ => self.try_deliver_event(node, CoreInput::Send { to, token: 0, bytes }),
         }
     }

@@ -55,8 +55,9 @@ fn endpoint(n: usize) -> Endpoint {
     config.seeds = (0..n).map(|seed| addr(seed).to_string()).collect();
     config.seed = RngSeed([n as u8; 32]);
     let provider = Arc::new(open_quic::provider());
-    let node = Node::with_provider(config, *ORIGIN, at(Mono::ORIGIN), provider)
+    let mut node = Node::with_provider(config, *ORIGIN, at(Mono::ORIGIN), provider)
         .expect("configuration is valid");
+    node.requests(at(Mono::ORIGIN)).set_handler_concurrency(Default::default(), 8);
     Endpoint { node, until: Some(Mono::ORIGIN), addr: addr(n) }
 }
 

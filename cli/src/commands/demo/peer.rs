@@ -33,7 +33,8 @@ impl Peer {
     pub(super) async fn start(parent: &Path, name: String, invite: &str) -> anyhow::Result<Self> {
         let dir = parent.join(&name);
         let handlers = Handlers::new()
-            .on_request(|context, body| async move { Ok(response(context.from, &body)) });
+            .on_request(|context, body| async move { Ok(response(context.from, &body)) })
+            .concurrency(64);
 
         // With port 0, a member reuses its previous port unless another process has taken it.
         let client = ifrit::builder()

@@ -3,7 +3,7 @@
 mod startup;
 
 use self::startup::{JoinMethod, StateSource};
-use super::{Client, Handlers, error::StartError, values::ValueUpdate};
+use super::{Client, Handlers, error::StartError, handler_state::Registrable, values::ValueUpdate};
 use crate::driver::{Runtime, limits::Limits};
 #[cfg(feature = "discovery")]
 use crate::service::{Health, ServiceDefinition};
@@ -282,8 +282,8 @@ impl<R: Runtime> Builder<R> {
 
     /// Adds handlers, which are in place before the member accepts any traffic. Starting fails if
     /// two handlers have the same kind and topic. To add handlers later, use [`Client::register`].
-    pub fn handlers(mut self, handlers: Handlers) -> Self {
-        self.handlers.push(handlers);
+    pub fn handlers(mut self, handlers: Handlers<impl Registrable>) -> Self {
+        self.handlers.push(handlers.into_state());
         self
     }
 
@@ -418,7 +418,7 @@ impl<R: Runtime> Builder<R> {
     /// handlers before you announce the member, so that no peer finds the member without them.
     ///
     /// Before the announcement, requests and streams fail with `UnknownMember`, and messages and
-    /// broadcasts wait. [`Client::leave`] only stops the member, because no peer knows that it has
+    /// broadcasts wait for it. [`Client::leave`] only stops the member, because no peer knows that it has
     /// started.
     ///
     /// ```
@@ -426,7 +426,8 @@ impl<R: Runtime> Builder<R> {
     /// # async fn example(builder: Builder<impl Runtime>) -> Result<(), Box<dyn std::error::Error>> {
     /// let me = builder.start_unannounced().await?;
     /// let id = me.id();
-    /// me.register(Handlers::new().on_request(move |_, _| async move { Ok(id.to_string()) })).await?;
+    /// let handlers = Handlers::new().on_request(move |_, _| async move { Ok(id.to_string()) });
+    /// me.register(handlers.concurrency(64)).await?;
     /// me.announce().await?;
     /// me.joined().await?;
     /// # Ok(()) }

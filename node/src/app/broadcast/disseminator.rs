@@ -22,7 +22,7 @@ use crate::{
 };
 use bytes::Bytes;
 use ifrit_core::{
-    BROADCAST_MAX, MemberId, Mono, Now,
+    MemberId, Mono, Now,
     params::ClusterParams,
     records::{BroadcastMessage, SeriesId},
 };
@@ -185,10 +185,6 @@ impl Disseminator {
         topic: &Topic,
         bytes: &[u8],
     ) -> Result<u64, BroadcastError> {
-        if bytes.len() > BROADCAST_MAX {
-            return Err(BroadcastError::TooLarge { limit: BROADCAST_MAX });
-        }
-
         // The epoch of the next note identifies the generation, because no other generation uses
         // that epoch (R19).
         let generation = io.view.epoch().saturating_add(1);

@@ -4,8 +4,7 @@ use super::ledger::Ledger;
 use crate::{
     app::api::RequestToken,
     limits::{
-        RECEIVING_LARGE_PER_PEER, RECEIVING_SMALL_PER_PEER, REQUEST_BYTES_TOTAL,
-        fair::{Budget, PeerQueue},
+        RECEIVING_LARGE_PER_PEER, RECEIVING_SMALL_PER_PEER, REQUEST_BYTES_TOTAL, fair::BudgetQueue,
     },
     types::flow::{Flow, Size},
 };
@@ -16,40 +15,38 @@ pub(super) type Source = (Flow, MemberId);
 
 #[derive(Debug)]
 pub(super) struct Intake {
-    /// The requests that are being received or handled, each with its full size.
-    budget: Budget<Flow, MemberId>,
-    /// The subset of those requests that is still being received. Only these can be evicted.
+    /// The requests that are being received or handled, each with its full size, and those that wait.
+    queue: BudgetQueue<Flow, MemberId, RequestToken>,
+    /// The requests that are still being received. Only these can be evicted.
     receiving: Ledger<RequestToken>,
     receiving_per_peer: usize,
-    waiting: PeerQueue<Flow, RequestToken>,
 }
 
 impl Intake {
     pub(super) fn new(size: Size) -> Self {
         Self {
-            budget: Budget::new(REQUEST_BYTES_TOTAL),
+            queue: BudgetQueue::new(REQUEST_BYTES_TOTAL, |peer, flow| (flow, peer)),
             receiving: Ledger::default(),
             receiving_per_peer: match size {
                 Size::Small => RECEIVING_SMALL_PER_PEER,
                 Size::Large => RECEIVING_LARGE_PER_PEER,
             },
-            waiting: PeerQueue::default(),
         }
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.budget.used()
+        self.queue.budget.used()
     }
 
     pub(super) fn admits(&self, (flow, peer): &Source) -> bool {
-        self.budget.admits(flow, peer) && self.receiving.usage(peer) < self.receiving_per_peer
+        self.queue.budget.admits(flow, peer) && self.receiving.usage(peer) < self.receiving_per_peer
     }
 
     /// Returns a request to evict if `source` has none of the budget, and can get none. Peers that
     /// never complete their requests could otherwise lock out all others. After the eviction, the
     /// victim's peer still holds more than the peer of `source`.
     pub(super) fn victim(&self, (flow, peer): &Source) -> Option<RequestToken> {
-        if self.budget.admits(flow, peer) || self.budget.held(flow, peer) > 0 {
+        if self.queue.budget.admits(flow, peer) || self.queue.budget.held(flow, peer) > 0 {
             return None;
         }
 
@@ -58,7 +55,7 @@ impl Intake {
     }
 
     pub(super) fn admit(&mut self, (flow, peer): &Source, token: RequestToken, cost: usize) {
-        self.budget.take(flow, peer, cost);
+        self.queue.budget.take(flow, peer, cost);
         self.receiving.set(*peer, token, 0, cost);
     }
 
@@ -68,40 +65,36 @@ impl Intake {
     }
 
     pub(super) fn release(&mut self, (flow, peer): &Source, cost: usize) {
-        self.budget.release(flow, peer, cost);
+        self.queue.budget.release(flow, peer, cost);
     }
 
     pub(super) fn has_waiting(&self) -> bool {
-        !self.waiting.is_empty()
+        !self.queue.waiting.is_empty()
     }
 
     pub(super) fn first_waiting(&self, (flow, peer): &Source) -> Option<RequestToken> {
-        self.waiting.first_of(peer, flow)
+        self.queue.waiting.first_of(peer, flow)
     }
 
     pub(super) fn enqueue(&mut self, (flow, peer): Source, token: RequestToken) {
-        self.waiting.push(peer, flow, token);
+        self.queue.waiting.push(peer, flow, token);
     }
 
     pub(super) fn dequeue(&mut self, (flow, peer): &Source, token: RequestToken) {
-        self.waiting.remove(peer, flow, token);
+        self.queue.waiting.remove(peer, flow, token);
     }
 
-    /// Dequeues the next waiting request that fits, among the sources that `is_ready` accepts. The
-    /// search is bounded, but always includes the peer that has released capacity, and another peer
-    /// that waits in the same flow.
+    /// Dequeues the next waiting request that fits, among the sources that `is_ready` accepts.
     pub(super) fn next_waiting(
         &mut self,
         (flow, peer): &Source,
         is_ready: impl Fn(&Source) -> bool,
     ) -> Option<RequestToken> {
-        let admits_peer = |peer: &MemberId| self.receiving.usage(peer) < self.receiving_per_peer;
-        let admits_flow = |peer: &MemberId, flow: &Flow| {
-            self.budget.admits(flow, peer) && is_ready(&(flow.clone(), *peer))
-        };
-
-        let mut released = [Some(*peer), self.waiting.any_peer_of(flow)].into_iter().flatten();
-        released.find_map(|peer| self.waiting.next_admitted(peer, admits_peer, admits_flow))
+        self.queue.next(
+            (peer, flow),
+            |_, peer| self.receiving.usage(peer) < self.receiving_per_peer,
+            |peer, flow| is_ready(&(flow.clone(), *peer)),
+        )
     }
 }
 

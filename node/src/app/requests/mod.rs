@@ -32,18 +32,19 @@
 
 mod backlog;
 mod gossip;
+mod handle;
 mod incoming;
 mod intake;
 mod ledger;
 mod links;
 mod outgoing;
+mod response;
 #[cfg(test)]
 mod tests;
-mod timeouts;
 
+pub use self::handle::{Requests, Target};
 #[cfg(test)]
-pub(super) use self::incoming::encode as encode_response;
-pub use self::outgoing::{Requests, Target};
+pub(super) use self::response::encode as encode_response;
 pub(super) use self::{gossip::Gossip, incoming::IncomingRequests, outgoing::OutgoingRequests};
 
 use super::{io::Io, stream_type};

@@ -1,22 +1,20 @@
 //! Outgoing requests. Those to the local member need no link, but produce the same events.
 
 use super::{
-    Purpose,
-    incoming::encode,
+    Purpose, Target,
     ledger::Ledger,
     links::{self, LinkQueues, Route},
-    timeouts::Timeouts,
+    response::{encode, parse},
 };
 use crate::{
     app::{
-        Session,
         api::{CallError, Failure, RequestId, RequestToken},
         dials::{Class, LinkUse, Waiter},
         event::NodeEvent,
         io::{Io, Owner},
         permits::{Call, Permits},
         queue::{Exit, Verdict},
-        stream_type::{Header, REPLY_BODY, REPLY_CONTINUE, REPLY_FAILURE, REPLY_TOO_LARGE},
+        stream_type::{Header, REPLY_CONTINUE},
     },
     diagnostics::stats::Queue,
     limits::{
@@ -24,17 +22,12 @@ use crate::{
         *,
     },
     transport::{Read, Reset, StreamKey},
-    types::{
-        code::Code,
-        flow::{BySize, Flow, Size},
-        topic::Topic,
-    },
+    types::flow::{BySize, Flow, Size},
 };
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use ifrit_core::{LinkError, MemberId, Mono};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::SocketAddr,
     time::Duration,
 };
 
@@ -48,156 +41,6 @@ fn local_token(id: RequestId) -> RequestToken {
 /// Returns the request to the local member that a token stands for, if it does.
 pub(super) fn local_request(token: RequestToken) -> Option<RequestId> {
     (token.0 & LOCAL != 0).then_some(RequestId(token.0 & !LOCAL))
-}
-
-/// The recipient of a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Target {
-    /// The application running on the given member.
-    Member(MemberId),
-    /// The application of whichever member listens on this address. [`NodeEvent::Reply`] identifies
-    /// that member.
-    Addr(SocketAddr),
-    /// The given member's node, which echoes the body without involving its application. Use it as
-    /// a ping.
-    Echo(MemberId),
-}
-
-impl Target {
-    /// Returns the recipient's id, if it is known.
-    pub fn member(self) -> Option<MemberId> {
-        match self {
-            Self::Member(member) | Self::Echo(member) => Some(member),
-            Self::Addr(_) => None,
-        }
-    }
-}
-
-impl From<MemberId> for Target {
-    fn from(member: MemberId) -> Self {
-        Self::Member(member)
-    }
-}
-
-impl From<SocketAddr> for Target {
-    fn from(addr: SocketAddr) -> Self {
-        Self::Addr(addr)
-    }
-}
-
-/// Sends, cancels and responds to requests. Created by [`Node::requests`](crate::Node::requests).
-#[derive(Debug)]
-pub struct Requests<'a>(pub(crate) Session<'a>);
-
-impl Requests<'_> {
-    /// Sends a request, and dials the recipient if there is no link to it. Exactly one
-    /// [`NodeEvent::Reply`] follows, within `timeout`.
-    ///
-    /// The recipient may be the local member. `body` is limited to [`REQUEST_MAX`] bytes, or to
-    /// 64 bytes for [`Target::Echo`].
-    ///
-    /// The request waits in the node until the link and the recipient have capacity for it. It
-    /// fails with [`CallError::Busy`] if it waits too long, or at once if the pending requests
-    /// exceed the recipient's share of
-    /// [`NodeLimits::outgoing_bytes`](crate::NodeLimits::outgoing_bytes).
-    pub fn send(&mut self, to: impl Into<Target>, body: Bytes, timeout: Duration) -> RequestId {
-        self.send_on_topic(to, Topic::default(), body, timeout)
-    }
-
-    /// Like [`Requests::send`], but addressed to a topic on the recipient.
-    pub fn send_on_topic(
-        &mut self,
-        to: impl Into<Target>,
-        topic: Topic,
-        body: Bytes,
-        timeout: Duration,
-    ) -> RequestId {
-        let Session { parts, io } = &mut self.0;
-        let to = match to.into() {
-            Target::Addr(addr) => {
-                io.transport.member_at(addr).map_or(Target::Addr(addr), Target::Member)
-            }
-            to => to,
-        };
-        let purpose = if matches!(to, Target::Echo(_)) { Purpose::Echo } else { Purpose::Request };
-        let id = parts.outgoing.next_id();
-        tracing::trace!(?id, ?to, len = body.len(), "sending request");
-
-        let queued = if parts.is_closed {
-            Err(CallError::Stopped)
-        } else if body.len() > purpose.max() {
-            Err(CallError::TooLarge { limit: purpose.max() })
-        } else if to == Target::Echo(io.transport.me()) {
-            io.events.push_back(NodeEvent::Reply { id, from: to.member(), result: Ok(body) });
-            Ok(())
-        } else {
-            let flow = Flow { stream_type: purpose.stream_type(), topic };
-            parts.outgoing.enqueue(id, to, flow, body, timeout, io)
-        };
-        if let Err(error) = queued {
-            io.events.push_back(NodeEvent::Reply { id, from: to.member(), result: Err(error) });
-        }
-
-        // Calls `OutgoingRequests::open` as soon as there is a link with stream credit.
-        self.0.open_ready();
-        id
-    }
-
-    /// Cancels a request. A [`NodeEvent::Reply`] follows, unless the request has already completed.
-    pub fn cancel(&mut self, id: RequestId) {
-        self.0.parts.outgoing.end(id, Err(CallError::Cancelled), &mut self.0.io);
-        self.0.open_ready();
-    }
-
-    /// Responds to a request or to gossip. Does nothing if the requester is gone or a response was
-    /// already sent.
-    ///
-    /// [`Code::Busy`] tells a requester that the application has not seen its request, so it is
-    /// sent as [`Code::Error`].
-    pub fn respond(&mut self, token: RequestToken, mut response: Result<Bytes, Failure>) {
-        if let Err(failure) = &mut response
-            && Code::Busy == u32::from(failure.code)
-        {
-            failure.code = Code::Error;
-        }
-
-        let Session { parts, io } = &mut self.0;
-        match local_request(token) {
-            Some(id) => parts.outgoing.respond_locally(id, response, io),
-            None => parts.incoming.respond(token, response, io),
-        }
-        self.0.open_ready();
-    }
-
-    /// Limits the requests on `topic` that the application handles at once, including those from
-    /// the local member.
-    ///
-    /// A request counts from its [`NodeEvent::Request`] until it is cancelled, or its response is
-    /// sent. A response of more than 8 KiB normally counts until it is acknowledged. Further
-    /// requests wait in the node, and fail with [`CallError::Busy`] if they wait too long. By
-    /// default there is no limit, so an overloaded handler's requests all time out.
-    ///
-    /// # Panics
-    /// Panics if `limit` is 0.
-    pub fn set_handler_concurrency(&mut self, topic: Topic, limit: usize) {
-        self.0.io.dispatcher.set_limit(topic, limit);
-        self.0.open_ready();
-    }
-
-    /// Limits this member's requests on `topic` that are in flight at once, to all recipients
-    /// together.
-    ///
-    /// Further requests wait in the node, and fail with [`CallError::Busy`] if they wait too long.
-    /// By default there is no limit, so uploads to many members can overload the uplink that they
-    /// share.
-    ///
-    /// # Panics
-    /// Panics if `limit` is 0.
-    pub fn set_outgoing_concurrency(&mut self, topic: Topic, limit: usize) {
-        self.0.parts.outgoing.permits.set_limit(topic, limit);
-        self.0.open_ready();
-    }
 }
 
 #[derive(Debug)]
@@ -246,7 +89,11 @@ impl OutgoingRequest {
 
     /// Returns `true` unless the recipient certainly lacks a part of the body, and so cannot have
     /// run its handler.
-    fn may_have_arrived(&self, io: &mut Io<'_>) -> bool {
+    fn may_have_arrived(&self, id: RequestId, io: &mut Io<'_>) -> bool {
+        if io.dispatcher.is_waiting(local_token(id)) {
+            return false;
+        }
+
         let is_flushed = |stream| io.transport.stream(stream).is_flushed();
         self.attempts > 0 && !self.waits && self.stream.is_none_or(is_flushed)
     }
@@ -305,14 +152,13 @@ pub(crate) struct OutgoingRequests {
     budgets: BySize<Budget<Option<MemberId>, Flow>>,
     /// Memory used by partially received responses.
     responses: Ledger<RequestId>,
-    permits: Permits<RequestId>,
+    pub(super) permits: Permits<RequestId>,
     /// The requests whose body has not been acknowledged.
     links: LinkQueues<RequestId>,
     /// The number of each route's requests whose body waits until the recipient asks for it.
     deferred: Usage<Route>,
-    timeouts: Timeouts,
-    /// Number of requests to the local member.
-    local: usize,
+    /// The number of the application's requests for each account, which excludes gossip.
+    awaited: Usage<Option<MemberId>>,
 }
 
 impl OutgoingRequests {
@@ -326,8 +172,7 @@ impl OutgoingRequests {
             permits: Permits::default(),
             links: LinkQueues::default(),
             deferred: Usage::default(),
-            timeouts: Timeouts::default(),
-            local: 0,
+            awaited: Usage::default(),
         }
     }
 
@@ -336,15 +181,14 @@ impl OutgoingRequests {
         [timeout, self.permits.deadline(), self.links.deadline()].into_iter().flatten().min()
     }
 
-    /// Returns the number of pending requests to the local member.
-    pub(crate) fn local(&self) -> usize {
-        self.local
+    /// Returns the numbers of the application's pending requests to the local member, and to all
+    /// members.
+    pub(crate) fn unfinished(&self, me: MemberId) -> (usize, usize) {
+        (self.awaited.of(&Some(me)), self.awaited.total())
     }
 
-    /// Drops outdated state. Returns a topic on which most requests have timed out for a while.
-    pub(crate) fn review(&mut self, now: Mono) -> Option<Topic> {
+    pub(crate) fn forget_peers(&mut self, now: Mono) {
         self.permits.forget_peers(now);
-        self.timeouts.review(now)
     }
 
     /// Returns the size of the requests in the fuller size class.
@@ -356,7 +200,7 @@ impl OutgoingRequests {
     }
 
     /// Admits a request and queues it for its share of the link to its recipient.
-    fn enqueue(
+    pub(super) fn enqueue(
         &mut self,
         id: RequestId,
         to: Target,
@@ -399,9 +243,11 @@ impl OutgoingRequests {
         }
 
         budget.take(&request.account, &request.flow, request.cost());
+        if Purpose::of(&request.flow) != Purpose::Gossip {
+            self.awaited.add(&request.account, 1);
+        }
         self.deadlines.insert((deadline, id));
         self.requests.insert(id, request);
-        self.local += usize::from(is_local);
 
         match to {
             Target::Member(member) | Target::Echo(member) => self.admit(id, member, io),
@@ -426,6 +272,10 @@ impl OutgoingRequests {
         let Some(to) = request.to.member() else { return };
 
         if to == io.transport.me() {
+            if let Err(failure) = io.dispatcher.check(&request.flow.topic) {
+                return self.complete(id, Err(CallError::Remote(failure)), io);
+            }
+
             request.attempts = 1;
             let (topic, body) = (request.flow.topic.clone(), request.body.clone());
             let call = Call { token: local_token(id), from: to, topic, body };
@@ -485,7 +335,7 @@ impl OutgoingRequests {
     }
 
     /// Completes a request to the local member with its handler's response.
-    fn respond_locally(
+    pub(super) fn respond_locally(
         &mut self,
         id: RequestId,
         response: Result<Bytes, Failure>,
@@ -528,7 +378,7 @@ impl OutgoingRequests {
         }
     }
 
-    fn next_id(&mut self) -> RequestId {
+    pub(crate) fn next_id(&mut self) -> RequestId {
         let id = RequestId(self.next);
         self.next += 1;
         id
@@ -685,7 +535,7 @@ impl OutgoingRequests {
 
     pub(crate) fn end_all(&mut self, io: &mut Io<'_>) {
         while let Some((&id, request)) = self.requests.first_key_value() {
-            let error = if request.may_have_arrived(io) {
+            let error = if request.may_have_arrived(id, io) {
                 CallError::Cancelled
             } else {
                 CallError::Stopped
@@ -704,7 +554,7 @@ impl OutgoingRequests {
         let Some(request) = self.requests.get(&id) else { return };
         let is_handled_locally =
             request.attempts > 0 && request.to.member() == Some(io.transport.me());
-        if result.is_err() && !request.may_have_arrived(io) {
+        if result.is_err() && !request.may_have_arrived(id, io) {
             result = result.map_err(|error| request.unsent_error(error, io));
         }
 
@@ -720,7 +570,6 @@ impl OutgoingRequests {
         let Some(mut request) = self.requests.remove(&id) else { return };
         self.deadlines.remove(&(request.deadline, id));
         self.budgets[request.size()].release(&request.account, &request.flow, request.cost());
-        self.local -= usize::from(request.account == Some(io.transport.me()));
 
         let from = request.to.member();
         tracing::trace!(?id, ?from, error = ?result.as_ref().err(), "request ended");
@@ -736,10 +585,11 @@ impl OutgoingRequests {
             (None, Target::Addr(addr)) => io.dials.remove_addr_waiter(addr, id),
         }
 
-        self.leave_queues(id, &request, &result, io.now.mono);
+        self.leave_queues(id, &request, exit_of(&result), io.now.mono);
 
         match (Purpose::of(&request.flow), from, result) {
             (Purpose::Request | Purpose::Echo, from, result) => {
+                self.awaited.remove(&request.account, 1);
                 io.events.push_back(NodeEvent::Reply { id, from, result });
             }
             (Purpose::Gossip, Some(from), Ok(body)) => {
@@ -750,31 +600,13 @@ impl OutgoingRequests {
     }
 
     /// Removes a request that has ended from its queues, and records its outcome.
-    fn leave_queues(
-        &mut self,
-        id: RequestId,
-        request: &OutgoingRequest,
-        result: &Result<Bytes, CallError>,
-        now: Mono,
-    ) {
-        let exit = exit_of(result);
+    fn leave_queues(&mut self, id: RequestId, request: &OutgoingRequest, exit: Exit, now: Mono) {
         self.permits.exit(id, exit, now);
         self.links.exit(id, exit, now);
 
         if let Some(to) = request.to.member().filter(|_| request.waits) {
             self.deferred.remove(&request.route(to), 1);
             self.links.on_changed(&request.route(to));
-        }
-
-        let topic = &request.flow.topic;
-        match result {
-            _ if Purpose::of(&request.flow) != Purpose::Request => {}
-            _ if exit == Exit::Abandoned => self.timeouts.on_timed_out(topic, now),
-            Err(CallError::Remote(Failure { code: Code::Timeout, .. })) => {
-                self.timeouts.on_timed_out(topic, now)
-            }
-            Ok(_) | Err(CallError::Remote(_)) => self.timeouts.on_completed(topic, now),
-            Err(_) => {}
         }
     }
 }
@@ -793,26 +625,5 @@ fn exit_of(result: &Result<Bytes, CallError>) -> Exit {
     match result {
         Err(CallError::Timeout | CallError::NotSent | CallError::Cancelled) => Exit::Abandoned,
         _ => Exit::Done,
-    }
-}
-
-/// Decodes a response. A malformed response is reported as [`CallError::Lost`].
-fn parse(mut response: Bytes) -> Result<Bytes, CallError> {
-    match response.first() {
-        Some(&REPLY_BODY) => {
-            response.advance(1);
-            Ok(response)
-        }
-        Some(&REPLY_FAILURE) => match response[1..].split_first_chunk::<4>() {
-            Some((code, _)) if Code::Busy == u32::from_be_bytes(*code) => Err(CallError::Busy),
-            Some((code, text)) => {
-                let text = &text[..text.len().min(FAILURE_TEXT_MAX)];
-                let text = String::from_utf8_lossy(text).into_owned();
-                Err(CallError::Remote(Failure::new(u32::from_be_bytes(*code), text)))
-            }
-            None => Err(CallError::Lost),
-        },
-        Some(&REPLY_TOO_LARGE) => Err(CallError::ResponseTooLarge),
-        _ => Err(CallError::Lost),
     }
 }

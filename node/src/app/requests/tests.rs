@@ -28,6 +28,7 @@ fn header(stream_type: u8, len: usize) -> Vec<u8> {
 
 fn send_to_topic(world: &mut World, from: u8, topic: &str, len: usize) -> RequestId {
     let topic = Topic::new(topic).expect("topic is valid");
+    world.session(2).requests().set_handler_concurrency(topic.clone(), usize::MAX);
     world.session(from).requests().send_on_topic(id(2), topic, vec![7; len].into(), LONG * 10)
 }
 
@@ -480,6 +481,7 @@ fn unread_responses_are_bounded_per_peer() {
     // Each topic has its own congestion window.
     for topic in 0..20 {
         let topic = crate::Topic::new(topic.to_string()).expect("topic is valid");
+        world.session(2).requests().set_handler_concurrency(topic.clone(), usize::MAX);
         world.session(3).requests().send_on_topic(id(2), topic, "much".into(), LONG);
     }
     world.until(|world| received(world, 2).len() == 20);

@@ -4,7 +4,7 @@ use crate::{
     app::api::StreamId,
     limits::{
         STREAMS_FROM_PEER, STREAMS_TOTAL,
-        fair::{Budget, PeerQueue, Usage},
+        fair::{Budget, BudgetQueue, Usage},
     },
     transport::StreamKey,
     types::flow::Flow,
@@ -32,11 +32,10 @@ struct Slot {
 
 #[derive(Debug)]
 pub(super) struct Admission {
-    budget: Budget<MemberId, Flow>,
     slots: BTreeMap<StreamId, Slot>,
     waiting: BTreeMap<StreamId, Waiting>,
     waiting_per_peer: Usage<MemberId>,
-    queue: PeerQueue<Flow, StreamId>,
+    queue: BudgetQueue<MemberId, Flow, StreamId>,
     /// Peers and flows that have queued a stream or returned a slot since the last search.
     changed: BTreeSet<(MemberId, Flow)>,
 }
@@ -44,11 +43,10 @@ pub(super) struct Admission {
 impl Default for Admission {
     fn default() -> Self {
         Self {
-            budget: Budget::new(STREAMS_TOTAL),
             slots: BTreeMap::new(),
             waiting: BTreeMap::new(),
             waiting_per_peer: Usage::default(),
-            queue: PeerQueue::default(),
+            queue: BudgetQueue::new(STREAMS_TOTAL, |peer, flow| (peer, flow)),
             changed: BTreeSet::new(),
         }
     }
@@ -62,7 +60,7 @@ impl Admission {
 
     #[cfg(test)]
     pub(super) fn accepted(&self) -> usize {
-        self.budget.used()
+        self.queue.budget.used()
     }
 
     /// Returns `true` if [`Admission::accept_next`] may find a stream.
@@ -82,7 +80,7 @@ impl Admission {
         }
 
         self.waiting_per_peer.add(&stream.peer, 1);
-        self.queue.push(stream.peer, stream.flow.clone(), id);
+        self.queue.waiting.push(stream.peer, stream.flow.clone(), id);
         self.changed.insert((stream.peer, stream.flow.clone()));
         self.waiting.insert(id, stream);
         true
@@ -92,12 +90,12 @@ impl Admission {
     pub(super) fn dequeue(&mut self, id: StreamId) -> Option<Waiting> {
         let stream = self.waiting.remove(&id)?;
         self.waiting_per_peer.remove(&stream.peer, 1);
-        self.queue.remove(&stream.peer, &stream.flow, id);
+        self.queue.waiting.remove(&stream.peer, &stream.flow, id);
         Some(stream)
     }
 
-    pub(super) fn first_waiting(&self) -> Option<StreamId> {
-        self.waiting.keys().next().copied()
+    pub(super) fn dequeue_first(&mut self) -> Option<Waiting> {
+        self.dequeue(*self.waiting.keys().next()?)
     }
 
     /// Gives a slot to the next waiting stream that has a share of the budget, and returns that
@@ -106,7 +104,7 @@ impl Admission {
         let id = self.next_admitted()?;
         let stream = self.dequeue(id)?;
 
-        self.budget.take(&stream.peer, &stream.flow, 1);
+        self.queue.budget.take(&stream.peer, &stream.flow, 1);
         let slot =
             Slot { peer: stream.peer, flow: stream.flow.clone(), is_open: true, is_held: false };
         self.slots.insert(id, slot);
@@ -114,19 +112,13 @@ impl Admission {
     }
 
     fn next_admitted(&mut self) -> Option<StreamId> {
-        let admits_peer = |peer: &MemberId| self.budget.held_by_group(peer) < STREAMS_FROM_PEER;
-        let admits_flow = |peer: &MemberId, flow: &Flow| self.budget.admits(peer, flow);
+        let admits_peer =
+            |budget: &Budget<_, _>, peer: &MemberId| budget.held_by_group(peer) < STREAMS_FROM_PEER;
 
         loop {
             let (peer, flow) = self.changed.first()?;
-            if let Some(id) = self.queue.next_admitted(*peer, admits_peer, admits_flow) {
+            if let Some(id) = self.queue.next((peer, flow), admits_peer, |_, _| true) {
                 return Some(id);
-            }
-
-            // That search is bounded, so it may have missed this flow.
-            let first = self.queue.first_of(peer, flow);
-            if first.is_some() && admits_peer(peer) && admits_flow(peer, flow) {
-                return first;
             }
             self.changed.pop_first();
         }
@@ -153,8 +145,8 @@ impl Admission {
         }
 
         let Some(Slot { peer, flow, .. }) = self.slots.remove(&id) else { return };
-        self.budget.release(&peer, &flow, 1);
-        if !self.queue.is_empty() {
+        self.queue.budget.release(&peer, &flow, 1);
+        if !self.queue.waiting.is_empty() {
             self.changed.insert((peer, flow));
         }
     }

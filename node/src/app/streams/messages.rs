@@ -359,6 +359,15 @@ impl MessageStreams {
         ids.filter(has_lost_role).collect()
     }
 
+    /// Refuses the incoming streams that wait to be accepted.
+    pub(crate) fn refuse_waiting(&mut self, io: &mut Io<'_>) {
+        while let Some(Waiting { key, .. }) = self.incoming.dequeue_first() {
+            io.streams.remove(key);
+            io.transport.stream(key).abandon(Reset::Refused);
+            io.uses.end(key.link, LinkUse::Request, io.transport);
+        }
+    }
+
     /// Drops an incoming stream, if it waits to be accepted.
     fn drop_waiting(&mut self, id: StreamId, io: &mut Io<'_>) {
         if let Some(Waiting { key, .. }) = self.incoming.dequeue(id) {
@@ -725,10 +734,7 @@ impl MessageStreams {
 
     /// Ends all streams when the node shuts down.
     pub(crate) fn end_all(&mut self, io: &mut Io<'_>) {
-        while let Some(id) = self.incoming.first_waiting() {
-            self.drop_waiting(id, io);
-        }
-
+        self.refuse_waiting(io);
         while let Some((&id, stream)) = self.streams.first_key_value() {
             if let Some(key) = stream.key {
                 io.streams.remove(key);

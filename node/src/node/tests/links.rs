@@ -88,7 +88,7 @@ impl Pair {
         self.world.end(CALLER).events.clear();
 
         self.world.call(CALLER, |node, now| match operation {
-            Operation::Send => _ = node.send(now, to, b"?").unwrap(),
+            Operation::Send => _ = node.send(now, to, "?".into(), LONG),
             Operation::Request => _ = node.requests(now).send(Target::Echo(to), "?".into(), LONG),
             Operation::OpenStream => _ = node.open_stream(now, to, LONG),
         });
@@ -104,7 +104,7 @@ fn outcome(event: &NodeEvent) -> Option<Result<(), LinkError>> {
         NodeEvent::Sent { result: Ok(()), .. }
         | NodeEvent::Reply { result: Ok(_), .. }
         | NodeEvent::Stream(StreamEvent::Connected { result: Ok(()), .. }) => Some(Ok(())),
-        NodeEvent::Sent { result: Err(SendError::Unreachable(error)), .. }
+        NodeEvent::Sent { result: Err(CallError::Unreachable(error)), .. }
         | NodeEvent::Reply { result: Err(CallError::Unreachable(error)), .. }
         | NodeEvent::Stream(StreamEvent::Connected {
             result: Err(StreamError::Unreachable(error)),

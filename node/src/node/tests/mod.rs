@@ -1,5 +1,6 @@
 //! Tests of full nodes with the real core and real TLS, on a simulated network in virtual time.
 
+mod calls;
 mod links;
 pub(crate) mod network;
 mod relays;
@@ -11,7 +12,9 @@ use crate::{
     CallError, Failure, RequestId, RequestToken,
     pki::{Authority, Identity},
 };
+use bytes::Bytes;
 use ifrit_core::{Command, Lane, Notification, internals::FRAME_WORK, view::State};
+use std::time::Duration;
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
@@ -174,7 +177,9 @@ impl World {
 
     fn start_as(&mut self, identity: Identity, n: u8, seeds: &[u8]) {
         let config = self.config(identity, n, seeds);
-        let node = Node::new(config, self.origin, self.at()).expect("the configuration is valid");
+        let mut node =
+            Node::new(config, self.origin, self.at()).expect("the configuration is valid");
+        node.requests(self.at()).set_handler_concurrency(crate::Topic::default(), usize::MAX);
         self.ends.insert(n, TestNode { n, node, events: Vec::new(), deadline: None });
         self.settle();
     }
@@ -446,7 +451,7 @@ fn stop_saves_only_polled_broadcasts_as_delivered() {
     for last in 0..6 {
         let mut world = World::joined(2);
         world.shared.stop_at = Some(last);
-        world.call(1, |node, now| (0..20).for_each(|_| _ = node.broadcast(now, b"").unwrap()));
+        world.call(1, |node, now| (0..20).for_each(|_| _ = node.broadcast(now, Bytes::new())));
         world.until(|world| world.end(2).stopped);
 
         // A position ends with the next sequence number and the topic.

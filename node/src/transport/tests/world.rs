@@ -210,6 +210,7 @@ impl World {
             blocked_lanes: BTreeSet::new(),
         };
         self.ends.insert(n, end);
+        self.session(n).requests().set_handler_concurrency(crate::Topic::default(), usize::MAX);
     }
 
     /// Returns the application layer of member `n`.

@@ -46,11 +46,8 @@ pub(super) fn add_handlers(mut builder: Builder<Virtual>) -> Builder<Virtual> {
             .on_stream(move |context, stream| serve(for_streams.clone(), context, stream));
 
         let (limited, limit) = Workload::LIMITED;
-        builder = builder.handlers(if number == limited {
-            handlers.concurrency(limit)
-        } else {
-            handlers
-        });
+        let limit = if number == limited { limit } else { Workload::HIGH_LIMIT };
+        builder = builder.handlers(handlers.concurrency(limit));
     }
     builder
 }

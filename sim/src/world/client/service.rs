@@ -5,6 +5,7 @@ use super::{
     machine::{Machine, Output, lock},
     process::ClientProcess,
 };
+use crate::world::loads::Workload;
 use crate::world::{Publication, loads::Departure};
 use futures_util::{
     TryFutureExt,
@@ -40,6 +41,7 @@ async fn start(builder: Builder<Virtual>) -> Result<Client, StartError> {
             notify(&machine, Notification::Message { from: context.from, bytes: body[..].into() });
             async {}
         })
+        .concurrency(Workload::HIGH_LIMIT)
         .on_request(|context, body| async move {
             if body == OWNERS { Ok(owners(&context.client()?)) } else { Ok(body) }
         })

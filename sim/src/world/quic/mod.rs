@@ -6,9 +6,11 @@ use self::tls::TlsRng;
 use super::disk::{DiskWrite, Records};
 use super::steps::StepLog;
 use core::net::SocketAddr;
-use ifrit_core::{Action, Mono, Notification, Now, view::View};
+use core::time::Duration;
+use ifrit_core::{Action, MemberId, Mono, Notification, Now, Refused, SendError, view::View};
 use ifrit_node::{
-    Event, Node, NodeConfig, NodeError, NodeEvent, NodeInput, NodeOutput, Save, internals::Tap,
+    CallError, Event, Node, NodeConfig, NodeError, NodeEvent, NodeInput, NodeOutput, RequestId,
+    Save, internals::Tap,
 };
 use serde::{Deserialize, Serialize};
 use std::{
@@ -67,6 +69,8 @@ pub(super) struct QuicNode {
     sent: BTreeMap<SocketAddr, u64>,
     /// Events not yet consumed by the application, excluding membership notifications.
     events: Vec<NodeEvent>,
+    /// The cost of each recipient's messages that have no outcome yet.
+    unanswered: BTreeMap<MemberId, BTreeMap<RequestId, usize>>,
     notifications: Arc<Notifications>,
 }
 
@@ -149,6 +153,7 @@ impl QuicNode {
             Err(NodeError::Config(error)) if super::state_machine::is_refusal(&error) => None,
             node => {
                 let mut node = node.expect("simulated configuration is valid");
+                node.requests(now).set_handler_concurrency(Default::default(), usize::MAX);
                 let notifications = Arc::default();
                 node.set_tap(Box::new(NodeTap {
                     member,
@@ -160,10 +165,25 @@ impl QuicNode {
                     tls_rng,
                     sent: BTreeMap::new(),
                     events: Vec::new(),
+                    unanswered: BTreeMap::new(),
                     notifications,
                 })
             }
         }
+    }
+
+    /// Sends a message, unless the recipient has enough to fill the core's window. A scenario may ask for
+    /// more messages than a node holds.
+    pub(super) fn send(&mut self, now: Now, to: MemberId, bytes: &[u8]) -> Result<(), Refused> {
+        const WINDOW: usize = 128 * 1024;
+        const OVERHEAD: usize = 256;
+
+        if self.unanswered.entry(to).or_default().values().sum::<usize>() >= WINDOW {
+            return Err(Refused::Backpressure);
+        }
+        let id = self.with(|node| node.send(now, to, bytes.to_vec().into(), Duration::MAX));
+        self.unanswered.entry(to).or_default().insert(id, OVERHEAD + bytes.len());
+        Ok(())
     }
 
     pub(super) fn disable_audits(&mut self) {
@@ -225,8 +245,14 @@ impl QuicNode {
                 NodeOutput::Notify(NodeEvent::Message { from, body }) => {
                     return Step::Notify(Notification::Message { from, bytes: body[..].into() });
                 }
-                NodeOutput::Notify(NodeEvent::Sent { to, token, result }) => {
-                    return Step::Notify(Notification::Sent { to, token, result });
+                NodeOutput::Notify(NodeEvent::Sent { id, to, result }) => {
+                    self.unanswered.entry(to).or_default().remove(&id);
+                    let result = result.map_err(|error| match error {
+                        CallError::Unreachable(error) => SendError::Unreachable(error),
+                        error if error.may_have_run() => SendError::Lost,
+                        _ => SendError::Refused,
+                    });
+                    return Step::Notify(Notification::Sent { to, token: id.0, result });
                 }
                 NodeOutput::Ca(_) => unreachable!("simulated nodes are configured without a CA"),
                 NodeOutput::Notify(event) => self.events.push(event),

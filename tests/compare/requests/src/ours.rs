@@ -51,7 +51,7 @@ pub async fn serve(bind: SocketAddr, name: &str) -> Result<Client> {
     let handlers = Handlers::new()
         .on_request(|_, body| async { Ok(workloads::respond(body).await) })
         .on_stream(count_bytes);
-    let handlers = if name == WITH_LIMIT { handlers.concurrency(WORKERS) } else { handlers };
+    let handlers = handlers.concurrency(if name == WITH_LIMIT { WORKERS } else { usize::MAX });
     Ok(member(SERVER, bind, name)?.handlers(handlers).start().await?)
 }
 

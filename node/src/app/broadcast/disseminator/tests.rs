@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::transport::tests::world::{End, RTT, World, id};
+use ifrit_core::BROADCAST_MAX;
 use ifrit_core::records::SeriesId;
 
 /// Creates members arranged in a ring, each linked to the next.
@@ -28,10 +29,9 @@ fn open_broadcast_stream(end: &mut End) -> Option<StreamKey> {
 }
 
 fn publish(world: &mut World, n: u8, bytes: &[u8]) -> u64 {
-    world
-        .session(n)
-        .broadcast(&Topic::default(), bytes)
-        .expect("broadcast should be within the rate limit")
+    let crate::app::Session { parts, io } = &mut world.session(n);
+    let published = parts.disseminator.publish(io, &Topic::default(), bytes);
+    published.expect("broadcast should be within the rate limit")
 }
 
 /// Returns the sequence numbers and bodies of the broadcasts that member `n` has received from an
@@ -98,10 +98,9 @@ fn broadcast_size_limit_is_enforced() {
     publish(&mut world, 1, &vec![7; BROADCAST_MAX]);
     world.until(|world| received(world, 3, 1).len() == 2);
     assert_eq!(received(&mut world, 3, 1)[1].1, vec![7; BROADCAST_MAX]);
-    let now = world.at();
-    let end = world.end(1);
-    let result = end.session(now).broadcast(&Topic::default(), &vec![7; BROADCAST_MAX + 1]);
-    assert_eq!(result, Err(BroadcastError::TooLarge { limit: BROADCAST_MAX }));
+    let id = world.session(1).broadcast(Topic::default(), vec![7; BROADCAST_MAX + 1].into());
+    let result = Err(BroadcastError::TooLarge { limit: BROADCAST_MAX });
+    assert_eq!(world.end(1).app.next_event(), Some(NodeEvent::Published { id, result }));
 }
 
 #[test]

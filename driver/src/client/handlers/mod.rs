@@ -1,5 +1,6 @@
 //! Application handlers, and the topics to which they are bound.
 
+use self::state::{Complete, Registrable, State};
 use super::{Broadcast, Bytes, Client, Context, MessageStream, WeakClient, context::ClientSlot};
 use crate::driver::inbox::{
     AsyncFn, Call, HandlerError, HandlerResult, Message, Peer, Registration,
@@ -7,8 +8,10 @@ use crate::driver::inbox::{
 use futures_channel::oneshot;
 use futures_util::FutureExt;
 use ifrit_node::{Code, Failure, Topic, TopicTooLong};
-use std::{fmt, future::Future, sync::Arc};
+use std::{fmt, future::Future, marker::PhantomData, sync::Arc};
 use tracing::{Instrument, Span, instrument::Instrumented};
+
+pub mod state;
 
 /// The async functions that handle what other members send to this member.
 ///
@@ -32,16 +35,18 @@ use tracing::{Instrument, Span, instrument::Instrumented};
 /// ```
 /// # use ifrit_driver::{Client, Handlers, MemberId};
 /// # async fn example(me: Client, peer: MemberId) -> Result<(), Box<dyn std::error::Error>> {
-/// me.register(Handlers::for_topic("stock").on_request(|_, item| async move { Ok(item) })).await?;
+/// let stock = Handlers::for_topic("stock").on_request(|_, item| async move { Ok(item) });
+/// me.register(stock.concurrency(64)).await?;
 /// let reply = me.topic("stock")?.request(peer, "apples").await?;
 /// # Ok(()) }
 /// ```
 #[must_use = "handlers do nothing until they are registered"]
-pub struct Handlers {
+pub struct Handlers<S = Complete> {
     topic: Result<Topic, TopicTooLong>,
     client: ClientSlot,
     list: Vec<Registration>,
     concurrency: Option<usize>,
+    state: PhantomData<S>,
 }
 
 impl Handlers {
@@ -59,14 +64,16 @@ impl Handlers {
             client: ClientSlot::default(),
             list: Vec::new(),
             concurrency: None,
+            state: PhantomData,
         }
     }
+}
 
+impl<S: State> Handlers<S> {
     /// Sets the handler for requests from other members.
     ///
     /// The handler receives a [`Context`], which identifies the sender, and the body of the
-    /// request. It returns the response or a [`Failure`]. Each call runs in its own task. Set the
-    /// handler's [concurrency](Self::concurrency), or it can collapse under overload.
+    /// request. It returns the response or a [`Failure`]. Each call runs in its own task.
     ///
     /// ```
     /// use ifrit_driver::{Bytes, Context, Failure, Handlers};
@@ -81,12 +88,21 @@ impl Handlers {
     /// }).concurrency(64);
     /// ```
     ///
+    /// The group must state its [concurrency](Self::concurrency), before or after this call:
+    ///
+    /// ```compile_fail,E0277
+    /// # async fn example(me: ifrit_driver::Client) {
+    /// me.register(ifrit_driver::Handlers::new().on_request(|_, _| async { Ok("") })).await;
+    /// # }
+    /// ```
+    ///
     /// Do not capture a [`Client`] in the handler, because that client would keep the member
     /// running. Use [`Context::client`] instead.
     ///
     /// # Cancellation
     /// The handler's future is dropped if the caller cancels the request, times out or goes down.
-    /// Spawn a task for work that must run to completion.
+    /// Spawn a task for work that must run to completion, and move the [`Context`] into it. The request
+    /// then keeps its permit until that work ends, or until the handler's timeout.
     ///
     /// # Failures
     /// The caller also receives a [`Failure`] if the handler panics, or exceeds
@@ -94,18 +110,15 @@ impl Handlers {
     ///
     /// [`Code::Busy`] and [`Code::NoHandler`] tell a caller that no handler ran. If your handler
     /// returns one of these codes, the caller therefore receives [`Code::Error`] instead.
-    pub fn on_request<F, Fut, Reply>(mut self, handler: F) -> Self
+    pub fn on_request<F, Fut, Reply>(mut self, handler: F) -> Handlers<S::WithRequest>
     where
         F: Fn(Context, Bytes) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<Reply, Failure>> + Send + 'static,
         Reply: Into<Bytes> + 'static,
     {
-        self.list.push(Registration::Request(
-            self.topic(),
-            self.responding("request", handler),
-            None,
-        ));
-        self
+        // `into_parts` fills in the limit.
+        self.list.push(Registration::Request(self.topic(), self.responding("request", handler), 0));
+        self.into_state()
     }
 
     /// Limits the number of concurrent calls to this group's [request handler](Self::on_request),
@@ -114,9 +127,6 @@ impl Handlers {
     /// Further requests wait, and fail with [`Busy`](super::error::CallError::Busy) if they wait
     /// too long. A large response [normally](Client#what-one-member-can-do-to-others) counts until
     /// the caller has received it. [Overload](Client#overload) says how to choose the limit.
-    ///
-    /// By default, the handler has only its share of [`Limits::handlers`](super::Limits::handlers),
-    /// which is in the thousands. This limit replaces that share.
     ///
     /// ```
     /// use ifrit_driver::Handlers;
@@ -127,10 +137,10 @@ impl Handlers {
     ///
     /// # Panics
     /// Panics if `limit` is 0.
-    pub fn concurrency(mut self, limit: usize) -> Self {
+    pub fn concurrency(mut self, limit: usize) -> Handlers<S::WithConcurrency> {
         assert!(limit > 0, "the concurrency limit must be at least 1");
         self.concurrency = Some(limit);
-        self
+        self.into_state()
     }
 
     /// Sets the handler for streams opened by other members.
@@ -258,6 +268,11 @@ impl Handlers {
         self
     }
 
+    pub(super) fn into_state<T>(self) -> Handlers<T> {
+        let Self { topic, client, list, concurrency, .. } = self;
+        Handlers { topic, client, list, concurrency, state: PhantomData }
+    }
+
     /// Returns the topic, or the default topic if it is invalid. Registration reports an invalid
     /// topic.
     fn topic(&self) -> Topic {
@@ -306,10 +321,8 @@ impl Handlers {
             Registration::Request(_, _, limit) => Some(limit),
             _ => None,
         });
-        match request_limit {
-            Some(limit) => *limit = self.concurrency,
-            None if self.concurrency.is_some() => return Err(HandlerError::NeedsRequestHandler),
-            None => {}
+        if let Some(concurrency) = self.concurrency {
+            *request_limit.ok_or(HandlerError::NeedsRequestHandler)? = concurrency;
         }
         Ok((self.list, self.client))
     }
@@ -321,7 +334,7 @@ impl Default for Handlers {
     }
 }
 
-impl fmt::Debug for Handlers {
+impl<S> fmt::Debug for Handlers<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Handlers").field("topic", &self.topic).finish_non_exhaustive()
     }
@@ -352,7 +365,7 @@ impl Client {
     /// # Errors
     /// Fails without adding any handler if the member already has a handler of the same kind and
     /// topic.
-    pub async fn register(&self, handlers: Handlers) -> Result<(), HandlerError> {
+    pub async fn register(&self, handlers: Handlers<impl Registrable>) -> Result<(), HandlerError> {
         let (list, slot) = handlers.into_parts()?;
         slot.set(self);
 
