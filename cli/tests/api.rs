@@ -96,6 +96,7 @@ fn tcp_requires_a_token_a_known_host_and_the_same_origin() {
             &everywhere,
             "--allowed-host",
             "agent.example",
+            "--app-concurrency=64",
             "--app",
             "http://127.0.0.1:1/?key=hunter2",
         ],
@@ -310,6 +311,32 @@ fn values_and_tags_survive_a_crash() {
 }
 
 #[test]
+fn application_gets_no_more_requests_than_its_concurrency() {
+    let world = World::new();
+    let ca = Ca::init(&world, "ca").serve(&world);
+    let app = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("--app=http://{}", app.local_addr().unwrap());
+
+    // Without the setting, the agent is a member, but refuses requests.
+    world.run(&["config", "show", &url]).expect_code(2).expect_stderr(&["app_concurrency"]);
+    let unset = ca.admit_with(&world, "unset", &[], &[&url]);
+    let limited = ca.admit_with(&world, "limited", &[], &[&url, "--app-concurrency=1"]);
+    limited.wait_for_live(&world, 2);
+    unset.wait_for_log("app_concurrency");
+    let request = |to: &Agent, timeout| {
+        limited.api(&format!("POST members/{}/request?timeout={timeout}", to.id), "")
+    };
+    request(&unset, "10s").expect_error(502, "--app-concurrency");
+
+    // The caller of the first request gives up, but the application has not responded.
+    assert_ne!(request(&limited, "500ms").status, 200);
+    let _working = app.accept().unwrap();
+    assert_ne!(request(&limited, "500ms").status, 200);
+    app.set_nonblocking(true).unwrap();
+    assert!(app.accept().is_err());
+}
+
+#[test]
 fn requests_and_broadcasts_reach_the_application_with_the_proven_sender() {
     let (world, port) = (World::new(), free_port());
     let ca = Ca::init(&world, "ca").serve(&world);
@@ -319,7 +346,7 @@ fn requests_and_broadcasts_reach_the_application_with_the_proven_sender() {
         &world,
         "b",
         &[],
-        &["--app", &format!("http://127.0.0.1:{port}/inbox?key=hunter2")],
+        &["--app-concurrency=64", "--app", &format!("http://127.0.0.1:{port}/inbox?key=hunter2")],
     );
     a.wait_for_live(&world, 2);
     b.wait_for_live(&world, 2);
@@ -411,7 +438,12 @@ fn watch_runs_the_command_on_changes_and_outlasts_a_restart() {
 fn application_is_told_how_many_broadcasts_it_missed() {
     let (world, port) = (World::new(), free_port());
     let ca = Ca::init(&world, "ca").serve(&world);
-    let b = ca.admit_with(&world, "b", &[], &["--app", &format!("http://127.0.0.1:{port}")]);
+    let b = ca.admit_with(
+        &world,
+        "b",
+        &[],
+        &["--app-concurrency=64", "--app", &format!("http://127.0.0.1:{port}")],
+    );
     let a = ca.admit(&world, "a", &[]);
     a.wait_for_live(&world, 2);
 

@@ -14,7 +14,13 @@ fn cluster(world: &World) -> (Ca, Vec<Agent>) {
         world
             .agent(
                 &format!("node{n}"),
-                &["--join", &invite, "--app", crate::common::http::echo_url()],
+                &[
+                    "--join",
+                    &invite,
+                    "--app-concurrency=64",
+                    "--app",
+                    crate::common::http::echo_url(),
+                ],
             )
             .started()
     };

@@ -27,7 +27,8 @@ fn cluster(world: &World, count: usize) -> Vec<(Agent, u16)> {
     let ca = Ca::init(world, "ca");
     let mut agents = vec![agent(world, &ca, "node0", &[])];
     let seed = agents[0].0.addr.clone();
-    let args = ["--seed-addr", &seed, "--app", crate::common::http::echo_url()];
+    let args =
+        ["--seed-addr", &seed, "--app-concurrency=64", "--app", crate::common::http::echo_url()];
     agents.extend((1..count).map(|n| agent(world, &ca, &format!("node{n}"), &args)));
     for (agent, _) in &agents {
         agent.wait_for_live(world, count);

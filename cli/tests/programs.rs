@@ -298,7 +298,12 @@ fn go_programs_exchange_messages() {
     let ca = Ca::init(&world, "ca").serve(&world);
     let start = |name: &str| {
         let listen = format!("127.0.0.1:{}", free_port());
-        let agent = ca.admit_with(&world, name, &[], &["--app", &format!("http://{listen}")]);
+        let agent = ca.admit_with(
+            &world,
+            name,
+            &[],
+            &["--app-concurrency=64", "--app", &format!("http://{listen}")],
+        );
         let mut example = Command::new(world.path("example"));
         example.arg(agent.dir.join("control.sock")).arg(listen);
         (Process::spawn(&world, "example", example), agent)
@@ -338,9 +343,15 @@ fn api_conforms_to_its_openapi_document() {
     let mut schemathesis = program("schemathesis");
     let (world, port) = (World::new(), free_port());
     let ca = Ca::init(&world, "ca").serve(&world);
-    let peer = ca.admit_with(&world, "peer", &["--role", "db"], &["--app", echo_url()]);
+    let peer = ca.admit_with(
+        &world,
+        "peer",
+        &["--role", "db"],
+        &["--app-concurrency=64", "--app", echo_url()],
+    );
     peer.api("PUT agent/services/db", r#"{"port":5432}"#).expect(200);
-    let args = ["--api", &port.to_string(), "--app", echo_url(), "--web", "0"];
+    let args =
+        ["--api", &port.to_string(), "--app-concurrency=64", "--app", echo_url(), "--web", "0"];
     let agent = ca.admit_with(&world, "node", &["--role", "*", "--role", "routes"], &args);
     agent.wait_for_ports("db", &[5432]);
     schemathesis

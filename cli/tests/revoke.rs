@@ -11,7 +11,8 @@ fn text(path: &Path) -> &str {
 /// Starts the named agents and waits until their views converge.
 fn start_agents(world: &World, ca: &Ca, names: &[&str]) -> Vec<Agent> {
     let invite = ca.invite(world, &["--uses", "9"]);
-    let args = ["--join", &invite, "--app", crate::common::http::echo_url()];
+    let args =
+        ["--join", &invite, "--app-concurrency=64", "--app", crate::common::http::echo_url()];
     let agents: Vec<_> = names.iter().map(|name| world.agent(name, &args).started()).collect();
     for agent in &agents {
         agent.wait_for_live(world, names.len());

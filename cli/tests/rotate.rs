@@ -24,7 +24,17 @@ fn r18_root_can_be_rotated_without_downtime() {
         world
             .agent(
                 name,
-                &[&["--join", &invite, "--app", crate::common::http::echo_url()], more].concat(),
+                &[
+                    &[
+                        "--join",
+                        &invite,
+                        "--app-concurrency=64",
+                        "--app",
+                        crate::common::http::echo_url(),
+                    ],
+                    more,
+                ]
+                .concat(),
             )
             .started()
     };

@@ -355,7 +355,8 @@ fn report_by_name_reaches_the_new_port_after_a_reload() {
 /// Returns an agent that offers a service, and holds a broadcast for an application that will
 /// listen on `port`.
 fn agent_with_queued_broadcast(site: &Site, port: u16) -> Agent {
-    let args = ["--app", &format!("http://127.0.0.1:{port}"), "--drain-time=0s"];
+    let args =
+        ["--app-concurrency=64", "--app", &format!("http://127.0.0.1:{port}"), "--drain-time=0s"];
     let agent = site.ca.admit_with(&site.world, "node", &["--role", "web"], &args);
     agent.api("PUT agent/services/web", r#"{"port":80}"#).expect(200);
     site.front.wait_for_ports("web", &[80]);
@@ -373,7 +374,7 @@ fn queued_broadcast_survives_a_restart() {
     agent.process.wait();
 
     let app = App::start_at(port);
-    let _agent = site.world.agent("node", &["--app", &app.url()]).started();
+    let _agent = site.world.agent("node", &["--app-concurrency=64", "--app", &app.url()]).started();
     let (_, body) = wait_for("the broadcast arrives", || app.received().pop());
     assert_eq!(body, "queued");
 }

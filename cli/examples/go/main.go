@@ -3,7 +3,7 @@
 //
 // Run it beside each of at least two agents, with a different port for each:
 //
-//	ifrit agent --dir node1 --app http://127.0.0.1:9001 &
+//	ifrit agent --dir node1 --app http://127.0.0.1:9001 --app-concurrency 64 &
 //	go run main.go node1/control.sock 127.0.0.1:9001
 package main
 

@@ -10,9 +10,12 @@ use axum::http::{
     header::{CONTENT_TYPE, HOST},
 };
 use http_body_util::Full;
-use ifrit::{Broadcast, Bytes, Context, Failure, Handlers, MemberId, WeakClient, identity::Grant};
+use ifrit::{
+    Broadcast, Bytes, Code, Context, Failure, Handlers, MemberId, WeakClient, identity::Grant,
+};
 use ifrit_node::{REQUEST_MAX, internals::LogThrottle};
 use std::{
+    num::NonZeroUsize,
     sync::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicBool, Ordering},
@@ -23,14 +26,15 @@ use tokio::{
     net::TcpStream,
     time::{sleep, timeout},
 };
+use tracing::Instrument;
 
 /// Delay before connecting again to deliver a broadcast.
 const RETRY: Duration = Duration::from_millis(250);
 
 type Headers = Vec<(&'static str, String)>;
 
-/// Returns handlers that forward to the application at `url`.
-pub(crate) fn handlers(url: &HttpUrl) -> Handlers {
+/// Returns handlers that forward to the application at `url`. Requests need a `concurrency`.
+pub(crate) fn handlers(url: &HttpUrl, concurrency: Option<NonZeroUsize>) -> Handlers {
     let app = Arc::new(App {
         url: url.clone(),
         log: Mutex::default(),
@@ -38,9 +42,24 @@ pub(crate) fn handlers(url: &HttpUrl) -> Handlers {
     });
 
     let shared = app.clone();
-    Handlers::new()
-        .on_request(move |context, body| shared.clone().request(context, body))
-        .on_broadcast(move |client, broadcast| app.clone().broadcast(client, broadcast))
+    let handlers = Handlers::new()
+        .on_broadcast(move |client, broadcast| shared.clone().broadcast(client, broadcast));
+    let Some(concurrency) = concurrency else { return handlers };
+
+    // Closing a connection rarely stops the application's work. So a task awaits its response even
+    // after a cancellation, and keeps the request's permit with its context.
+    handlers.concurrency(concurrency.get()).on_request(move |context, body| {
+        let limit = ifrit::Limits::default().handler_timeout;
+        let task =
+            tokio::spawn(timeout(limit, app.clone().request(context, body)).in_current_span());
+        async {
+            match task.await {
+                Ok(Ok(response)) => response,
+                Ok(Err(_)) => Err(Failure::new(Code::Timeout, "the application has not responded")),
+                Err(_) => Err(Failure::new(Code::Panic, "the handler panicked")),
+            }
+        }
+    })
 }
 
 struct App {

@@ -196,7 +196,7 @@ pub(super) fn request_failure(error: CallError, member: &str, timeout: Duration)
         CallError::Remote(failure) if failure.code == Code::NoHandler => (
             StatusCode::BAD_GATEWAY,
             format!(
-                "{member} has no application to handle requests: if it is an agent, start it with --app URL"
+                "{member} has no application to handle requests: if it is an agent, start it with --app URL and --app-concurrency N"
             ),
         ),
         other => (StatusCode::BAD_GATEWAY, format!("{member}: {other}")),

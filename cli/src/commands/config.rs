@@ -46,7 +46,8 @@ pub(crate) fn show(args: &ConfigShowArgs, out: Out) -> anyhow::Result<()> {
     loaded.warn_about_misspelt_variables();
 
     let cluster = if args.effective { Some(cluster(&loaded.settings)?) } else { None };
-    out.print(&as_json(&loaded, cluster.as_ref()), text(&loaded, cluster.as_ref()))
+    out.print(&as_json(&loaded, cluster.as_ref()), text(&loaded, cluster.as_ref()))?;
+    loaded.settings.check_app().map_err(bad_input)
 }
 
 /// Loads the cluster parameters from the identity in the agent's directory.

@@ -164,6 +164,11 @@ pub(crate) struct AgentSettings {
     /// Without it, requests fail, and the agent only forwards broadcasts to other members.
     #[arg(long, value_name = "URL", help_heading = "API")]
     pub(crate) app: Option<HttpUrl>,
+    /// Number of requests that the application handles at once; required with --app
+    ///
+    /// Choose enough to keep its CPU cores or database connections busy. Further requests wait.
+    #[arg(long, value_name = "N", help_heading = "API")]
+    pub(crate) app_concurrency: Option<std::num::NonZeroUsize>,
     /// Path of the Unix socket for the API and `ifrit members`, instead of control.sock in the
     /// directory
     ///
@@ -411,6 +416,17 @@ impl AgentSettings {
                 "--web {addr}: the page is not encrypted, so it must be on loopback. Specify only a port, and use `ssh -L` \
                  for remote access"
             ));
+        }
+        Ok(())
+    }
+
+    /// Checks that requests can reach the application. An agent starts even if they cannot, so that an
+    /// upgrade does not take it out of the cluster.
+    pub(crate) fn check_app(&self) -> Result<(), &'static str> {
+        if self.app.is_some() && self.app_concurrency.is_none() {
+            return Err(
+                "requests are refused, because `app` needs `app_concurrency`: set it to the number of requests that the application can handle at once",
+            );
         }
         Ok(())
     }

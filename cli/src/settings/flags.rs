@@ -20,7 +20,7 @@ pub(crate) trait Settings:
     fn directory(&self) -> Option<&Path>;
 
     /// Checks everything that would stop the command however often it is started. Startup, reloads
-    /// and `config show` all call this, so a file that passes one of them passes the others.
+    /// and `config show` all call this, so the command starts with a file that passes one of them.
     fn validate(&self) -> anyhow::Result<()>;
 
     /// Returns the directory, which is always set once the process has started.

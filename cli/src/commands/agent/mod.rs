@@ -109,6 +109,9 @@ pub(crate) fn run(args: &AgentArgs, out: Out) -> anyhow::Result<()> {
         settings.listen.set_ip(all_interfaces(&*host::system()));
     }
     settings.check_ip_versions().map_err(bad_input)?;
+    if let Err(error) = settings.check_app() {
+        tracing::error!("{error}");
+    }
 
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2) // a member needs only its event loop and one task per request
@@ -449,7 +452,7 @@ async fn start(
 fn builder(settings: &AgentSettings) -> anyhow::Result<Builder> {
     let mut builder = ifrit::builder().data_dir(settings.dir()).bind(settings.listen);
     if let Some(url) = &settings.app {
-        builder = builder.handlers(app::handlers(url));
+        builder = builder.handlers(app::handlers(url, settings.app_concurrency));
     }
 
     if let Some(invite) = &settings.invite() {
