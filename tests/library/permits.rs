@@ -108,7 +108,9 @@ fn cancellation_frees_the_permit_unless_the_context_is_kept() {
 
 #[test]
 fn two_slow_callers_leave_a_permit_for_a_third() {
-    for (limit, head_start) in [(8, Duration::ZERO), (8, SECOND), (20, SECOND), (64, SECOND)] {
+    for (limit, head_start) in
+        [(8, Duration::ZERO), (8, SECOND), (8, SECOND * 6), (20, SECOND), (64, SECOND)]
+    {
         let (mut net, members, server) = cluster(limit, |_, body| async move {
             sleep(if body == "slow" { SECOND * 5 } else { MILLISECOND }).await;
             Ok(Vec::new())

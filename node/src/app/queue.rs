@@ -116,6 +116,8 @@ struct History {
     admitted: Mono,
     /// The time that this entry has taken in all.
     latency: Duration,
+    /// Number of entries that have completed.
+    completed: usize,
 }
 
 impl<T: Ord + Copy> Queue<T> {
@@ -146,9 +148,10 @@ impl<T: Ord + Copy> Queue<T> {
             return 0;
         }
 
-        // Until one of a peer's entries has ended, they may all hang, so it may lose more than `most`.
+        // A peer may lose more than `most` until it has shown that its entries do not hang.
+        let is_proven = self.histories.get(peer).is_some_and(|it| it.completed >= capacity);
         let absent = PERMITS_RESERVED_PEERS.saturating_sub(self.blocking.len());
-        let absent = if self.histories.contains_key(peer) { absent.min(most) } else { absent };
+        let absent = if is_proven { absent.min(most) } else { absent };
         absent.max(most / 2)
     }
 
@@ -295,6 +298,7 @@ impl<K: Ord + Clone, T: Ord + Copy> Queues<K, T> {
         if exit == Exit::Done {
             (history.waited, history.latency) = (waited, age);
             history.admitted = entered + waited;
+            history.completed += 1;
         } else if blames_wait && history.standing_until <= now {
             history.standing_until = now + waited * QUEUE_STANDING_FACTOR;
         }
