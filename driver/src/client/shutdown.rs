@@ -121,9 +121,9 @@ impl Client {
     /// Stopping has three steps. The first two finish its work, and by default take at most 5 s
     /// together.
     ///
-    /// 1. The member refuses new requests, streams and messages, and [`Client::stopping`]
-    ///    completes. The member waits until its handlers have returned and their responses are
-    ///    delivered.
+    /// 1. The member refuses the requests, streams and messages that have not reached a handler, and
+    ///    [`Client::stopping`] completes. The member waits until its handlers have returned and their
+    ///    responses are delivered.
     /// 2. The member's own new calls fail with `Stopped`. The member waits for its calls that are
     ///    in flight.
     /// 3. The member closes its links, completes pending saves, and releases the socket and the

@@ -19,7 +19,6 @@
 //!
 //! Carol comes last but gets more than Bob, because she does not share a topic with Alice.
 
-use crate::types::flow::Flow;
 use ifrit_core::MemberId;
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
@@ -274,19 +273,19 @@ impl<F: Ord + Clone, T: Ord + Copy> RoundRobin<F, T> {
     }
 }
 
-/// A budget for what peers send, and the queue of the items that wait for it.
+/// A budget for what peers send in flows `K`, and the queue of the items `T` that wait for it.
 #[derive(Debug)]
-pub(crate) struct BudgetQueue<G, F, T> {
+pub(crate) struct BudgetQueue<K, G, F, T> {
     pub(crate) budget: Budget<G, F>,
-    pub(crate) waiting: PeerQueue<Flow, T>,
+    pub(crate) waiting: PeerQueue<K, T>,
     /// Says which of a peer and its flow is the budget's group.
-    group_first: for<'a> fn(&'a MemberId, &'a Flow) -> (&'a G, &'a F),
+    group_first: for<'a> fn(&'a MemberId, &'a K) -> (&'a G, &'a F),
 }
 
-impl<G: Ord + Clone, F: Ord + Clone, T: Ord + Copy> BudgetQueue<G, F, T> {
+impl<K: Ord + Clone, G: Ord + Clone, F: Ord + Clone, T: Ord + Copy> BudgetQueue<K, G, F, T> {
     pub(crate) fn new(
         capacity: usize,
-        group_first: for<'a> fn(&'a MemberId, &'a Flow) -> (&'a G, &'a F),
+        group_first: for<'a> fn(&'a MemberId, &'a K) -> (&'a G, &'a F),
     ) -> Self {
         Self { budget: Budget::new(capacity), waiting: PeerQueue::default(), group_first }
     }
@@ -296,13 +295,13 @@ impl<G: Ord + Clone, F: Ord + Clone, T: Ord + Copy> BudgetQueue<G, F, T> {
     /// peer that waits in that flow.
     pub(crate) fn next(
         &mut self,
-        (peer, flow): (&MemberId, &Flow),
+        (peer, flow): (&MemberId, &K),
         admits_peer: impl Fn(&Budget<G, F>, &MemberId) -> bool,
-        is_ready: impl Fn(&MemberId, &Flow) -> bool,
+        is_ready: impl Fn(&MemberId, &K) -> bool,
     ) -> Option<T> {
         let Self { budget, waiting, group_first } = self;
         let admits_peer = |peer: &MemberId| admits_peer(budget, peer);
-        let admits_flow = |peer: &MemberId, flow: &Flow| {
+        let admits_flow = |peer: &MemberId, flow: &K| {
             let (group, member) = group_first(peer, flow);
             budget.admits(group, member) && is_ready(peer, flow)
         };

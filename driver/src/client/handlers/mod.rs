@@ -1,6 +1,6 @@
 //! Application handlers, and the topics to which they are bound.
 
-use self::state::{Complete, Registrable, State};
+use self::state::{Complete, HandlerState, Registrable};
 use super::{Broadcast, Bytes, Client, Context, MessageStream, WeakClient, context::ClientSlot};
 use crate::driver::inbox::{
     AsyncFn, Call, HandlerError, HandlerResult, Message, Peer, Registration,
@@ -69,7 +69,7 @@ impl Handlers {
     }
 }
 
-impl<S: State> Handlers<S> {
+impl<S: HandlerState> Handlers<S> {
     /// Sets the handler for requests from other members.
     ///
     /// The handler receives a [`Context`], which identifies the sender, and the body of the

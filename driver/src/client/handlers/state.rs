@@ -14,24 +14,24 @@ pub enum AwaitsRequestHandler {}
 pub enum MustCallConcurrency {}
 
 /// A state, and the states that follow it.
-pub trait State: Send + Sync + 'static {
+pub trait HandlerState: Send + Sync + 'static {
     /// The state after [`on_request`](super::Handlers::on_request).
-    type WithRequest: State;
+    type WithRequest: HandlerState;
     /// The state after [`concurrency`](super::Handlers::concurrency).
-    type WithConcurrency: State;
+    type WithConcurrency: HandlerState;
 }
 
-impl State for Complete {
+impl HandlerState for Complete {
     type WithRequest = MustCallConcurrency;
     type WithConcurrency = AwaitsRequestHandler;
 }
 
-impl State for AwaitsRequestHandler {
+impl HandlerState for AwaitsRequestHandler {
     type WithRequest = Complete;
     type WithConcurrency = Self;
 }
 
-impl State for MustCallConcurrency {
+impl HandlerState for MustCallConcurrency {
     type WithRequest = Self;
     type WithConcurrency = Complete;
 }
@@ -42,7 +42,7 @@ impl State for MustCallConcurrency {
     label = "add `.concurrency(n)` to these handlers",
     note = "n is the number of calls that keeps the handler's CPU cores or database connections busy"
 )]
-pub trait Registrable: State {}
+pub trait Registrable: HandlerState {}
 
 #[diagnostic::do_not_recommend]
 impl Registrable for Complete {}

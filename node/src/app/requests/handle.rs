@@ -1,6 +1,9 @@
 //! The application's handle for requests.
 
-use super::{Purpose, outgoing::local_request};
+use super::{
+    Purpose,
+    outgoing::{Target, local_request},
+};
 use crate::{
     app::{
         Session,
@@ -10,44 +13,7 @@ use crate::{
     types::{code::Code, flow::Flow, topic::Topic},
 };
 use bytes::Bytes;
-use ifrit_core::MemberId;
-use std::{net::SocketAddr, time::Duration};
-
-/// The recipient of a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Target {
-    /// The application running on the given member.
-    Member(MemberId),
-    /// The application of whichever member listens on this address. [`NodeEvent::Reply`] identifies
-    /// that member.
-    Addr(SocketAddr),
-    /// The given member's node, which echoes the body without involving its application. Use it as
-    /// a ping.
-    Echo(MemberId),
-}
-
-impl Target {
-    /// Returns the recipient's id, if it is known.
-    pub fn member(self) -> Option<MemberId> {
-        match self {
-            Self::Member(member) | Self::Echo(member) => Some(member),
-            Self::Addr(_) => None,
-        }
-    }
-}
-
-impl From<MemberId> for Target {
-    fn from(member: MemberId) -> Self {
-        Self::Member(member)
-    }
-}
-
-impl From<SocketAddr> for Target {
-    fn from(addr: SocketAddr) -> Self {
-        Self::Addr(addr)
-    }
-}
+use std::time::Duration;
 
 /// Sends, cancels and responds to requests. Created by [`Node::requests`](crate::Node::requests).
 #[derive(Debug)]

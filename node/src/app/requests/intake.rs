@@ -16,7 +16,7 @@ pub(super) type Source = (Flow, MemberId);
 #[derive(Debug)]
 pub(super) struct Intake {
     /// The requests that are being received or handled, each with its full size, and those that wait.
-    queue: BudgetQueue<Flow, MemberId, RequestToken>,
+    queue: BudgetQueue<Flow, Flow, MemberId, RequestToken>,
     /// The requests that are still being received. Only these can be evicted.
     receiving: Ledger<RequestToken>,
     receiving_per_peer: usize,

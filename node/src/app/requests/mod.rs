@@ -42,10 +42,10 @@ mod response;
 #[cfg(test)]
 mod tests;
 
-pub use self::handle::{Requests, Target};
 #[cfg(test)]
 pub(super) use self::response::encode as encode_response;
 pub(super) use self::{gossip::Gossip, incoming::IncomingRequests, outgoing::OutgoingRequests};
+pub use self::{handle::Requests, outgoing::Target};
 
 use super::{io::Io, stream_type};
 use crate::{

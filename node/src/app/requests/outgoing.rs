@@ -1,7 +1,7 @@
 //! Outgoing requests. Those to the local member need no link, but produce the same events.
 
 use super::{
-    Purpose, Target,
+    Purpose,
     ledger::Ledger,
     links::{self, LinkQueues, Route},
     response::{encode, parse},
@@ -28,6 +28,7 @@ use bytes::Bytes;
 use ifrit_core::{LinkError, MemberId, Mono};
 use std::{
     collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
     time::Duration,
 };
 
@@ -41,6 +42,42 @@ fn local_token(id: RequestId) -> RequestToken {
 /// Returns the request to the local member that a token stands for, if it does.
 pub(super) fn local_request(token: RequestToken) -> Option<RequestId> {
     (token.0 & LOCAL != 0).then_some(RequestId(token.0 & !LOCAL))
+}
+
+/// The recipient of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Target {
+    /// The application running on the given member.
+    Member(MemberId),
+    /// The application of whichever member listens on this address. [`NodeEvent::Reply`] identifies
+    /// that member.
+    Addr(SocketAddr),
+    /// The given member's node, which echoes the body without involving its application. Use it as
+    /// a ping.
+    Echo(MemberId),
+}
+
+impl Target {
+    /// Returns the recipient's id, if it is known.
+    pub fn member(self) -> Option<MemberId> {
+        match self {
+            Self::Member(member) | Self::Echo(member) => Some(member),
+            Self::Addr(_) => None,
+        }
+    }
+}
+
+impl From<MemberId> for Target {
+    fn from(member: MemberId) -> Self {
+        Self::Member(member)
+    }
+}
+
+impl From<SocketAddr> for Target {
+    fn from(addr: SocketAddr) -> Self {
+        Self::Addr(addr)
+    }
 }
 
 #[derive(Debug)]

@@ -35,7 +35,7 @@ pub(super) struct Admission {
     slots: BTreeMap<StreamId, Slot>,
     waiting: BTreeMap<StreamId, Waiting>,
     waiting_per_peer: Usage<MemberId>,
-    queue: BudgetQueue<MemberId, Flow, StreamId>,
+    queue: BudgetQueue<Flow, MemberId, Flow, StreamId>,
     /// Peers and flows that have queued a stream or returned a slot since the last search.
     changed: BTreeSet<(MemberId, Flow)>,
 }
