@@ -36,6 +36,9 @@ const EARLY_VETO_PROBES: u32 = 16;
 /// Number of consecutive rounds without loss after which a check ends, because the lost probes were
 /// due to an outage.
 const FULL_ROUNDS_VETO: u32 = 3;
+/// Number of rounds after which a check ends undecided, so that a peer cannot keep it open by
+/// answering every other probe.
+const CHECK_ROUNDS_MAX: u32 = 256;
 /// The most by which a longer route can explain a delay that accompanies heavy loss. A queue of
 /// 100 ms therefore never passes for a lossy host.
 const ROUTE_CHANGE_MAX: Duration = Duration::from_millis(90);
@@ -81,6 +84,7 @@ enum State {
 /// The probes of one check.
 #[derive(Debug, Default)]
 struct Tally {
+    rounds: u32,
     sent: u32,
     prompt: u32,
     delayed: u32,
@@ -224,6 +228,7 @@ impl LossDetector {
 
         let is_full = self.probed.values().any(|probed| probed.is_answered)
             && self.probed.values().all(|probed| probed.is_answered || !probed.is_heard);
+        tally.rounds += 1;
         tally.full_rounds = if is_full { tally.full_rounds + 1 } else { 0 };
 
         for probed in self.probed.values_mut() {
@@ -241,7 +246,7 @@ impl LossDetector {
         if !is_vetoed && is_decided && tally.prompt > tally.delayed {
             self.state = State::Lossy(0);
             self.probed.clear();
-        } else if is_vetoed || is_decided {
+        } else if is_vetoed || is_decided || tally.rounds >= CHECK_ROUNDS_MAX {
             self.reset();
         }
     }
@@ -332,6 +337,20 @@ mod tests {
             assert!(round < 30, "the recovered paths must end the check");
             (if member == 3 { attacker(round) } else { round >= 10 }).then_some(0)
         });
+        assert!(!detector.is_lossy());
+    }
+
+    #[test]
+    fn r38_attacker_cannot_keep_a_check_open() {
+        let mut detector = LossDetector::default();
+        let mut rounds = 0;
+        while rounds == 0 || matches!(detector.state, State::Checking(_)) {
+            assert!(rounds <= CHECK_ROUNDS_MAX, "the check must end");
+            run(&mut detector, NOBODY, |member, round| {
+                (member == 3 && round % 2 == 0).then_some(0)
+            });
+            rounds += 100;
+        }
         assert!(!detector.is_lossy());
     }
 
