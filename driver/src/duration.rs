@@ -1,4 +1,4 @@
-//! Parses the durations that people type, in flags, settings and scenarios.
+//! Parses the durations that people type, in flags and settings.
 
 use humantime::DurationError;
 use std::time::Duration;

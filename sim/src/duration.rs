@@ -3,8 +3,9 @@
 use core::time::Duration;
 
 /// Parses a duration as it is written in scenarios, such as `500ms` or `1m 30s`.
-pub fn parse_duration(text: &str) -> Option<Duration> {
-    ifrit_driver::duration::parse_duration(text).ok()
+pub(crate) fn parse_duration(text: &str) -> Option<Duration> {
+    // In scenarios of format 1, the unit `M` means months.
+    ifrit_driver::duration::parse_duration(&text.replace('M', "months")).ok()
 }
 
 /// Writes a duration as a person would, in the largest unit that fits: `2m`, `90s` or `1500ms`.
@@ -27,6 +28,12 @@ pub(crate) fn format_duration(duration: Duration) -> String {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn stored_scenario_may_count_in_months() {
+        assert_eq!(super::parse_duration("2M 1d"), super::parse_duration("2months 24h"));
+        assert!(super::parse_duration("2M").is_some() && super::parse_duration("2MS").is_none());
+    }
+
     #[test]
     fn duration_is_written_in_one_unit() {
         for text in ["0s", "250us", "1500ms", "90s", "2m", "25h", "1s 1ns"] {

@@ -83,7 +83,7 @@ impl FromStr for Time {
         let wall = |text: &str| humantime::parse_rfc3339_weak(text).ok();
         let of_day = || wall(&format!("1970-01-01T{text}"))?.duration_since(UNIX_EPOCH).ok();
 
-        ifrit_sim::parse_duration(text)
+        ifrit_driver::duration::parse_duration(text).ok()
             .map(Self::Elapsed)
             .or_else(|| wall(text).map(Self::Wall))
             .or_else(|| of_day().map(Self::OfDay))
