@@ -69,7 +69,7 @@ use crate::{
     clock::Clock,
     driver::{
         events::Publisher,
-        inbox::{Call, Completion, Ticket},
+        inbox::{Call, Completion, Outgoing, TaskResult, Ticket},
         roster::SharedRoster,
         sequencer::Sequencer,
         signal::Signal,
@@ -152,8 +152,8 @@ struct LocalMember {
     broadcasts: Publisher<Broadcast>,
     address: AutoAddress,
     signer: AppSigner,
-    /// Set when a request cancellation could not be sent because the queue was full.
-    has_cancelled_calls: Arc<AtomicBool>,
+    /// Carries cancellations, which must not wait for room. Each follows a call that was queued.
+    results: Sender<TaskResult>,
     stopping: Signal,
     closed: Signal,
     is_announced: AtomicBool,
@@ -354,24 +354,20 @@ impl Client {
     /// before the call has an outcome.
     async fn cancellable_call<T>(
         &self,
-        call: impl FnOnce(Ticket, oneshot::Sender<T>) -> Call,
+        call: impl FnOnce(oneshot::Sender<T>) -> Outgoing,
     ) -> Result<Option<T>, Stopped> {
         let ticket = self.shared.tickets.fetch_add(1, Ordering::Relaxed);
         let (reply, outcome) = oneshot::channel();
-        let call = match call(ticket, reply) {
-            call @ (Call::Send { .. } | Call::Broadcast { .. }) => {
-                Call::Ordered(self.shared.sequencer.push(call))
-            }
-            call => call,
-        };
+        let call = call(reply);
+        let is_ordered = matches!(call, Outgoing::Message { .. } | Outgoing::Broadcast { .. });
+        let call = Call::Start { ticket, is_from_handler: is_handler_of(self.id()), call };
+        let call = if is_ordered { Call::Ordered(self.shared.sequencer.push(call)) } else { call };
         self.call(call).await?;
 
-        let has_cancelled_calls = &self.shared.member.has_cancelled_calls;
-        let mut cancel = CancelOnDrop { ticket, calls: Some(&self.calls), has_cancelled_calls };
-        let outcome = outcome.await.ok();
-
-        // The call has completed, so disarm the guard.
-        cancel.calls = None;
+        let mut guard =
+            CancelOnDrop { ticket, outcome, results: Some(&self.shared.member.results) };
+        let outcome = (&mut guard.outcome).await.ok();
+        guard.results = None;
         Ok(outcome)
     }
 
@@ -414,9 +410,7 @@ impl Client {
         let body = message.into();
 
         PendingCall::new(move |timeout| async move {
-            let is_from_handler = is_handler_of(client.id());
-            let call =
-                |ticket, reply| Call::Send { ticket, to, body, timeout, is_from_handler, reply };
+            let call = |reply| Outgoing::Message { to, body, timeout, reply };
             let outcome =
                 client.cancellable_call(call).await.map_err(|Stopped| CallError::Stopped)?;
             outcome.unwrap_or(Err(CallError::Cancelled))
@@ -672,21 +666,20 @@ impl fmt::Debug for Client {
     }
 }
 
-/// Guard that cancels a call when its future is dropped. If the queue is full, it sets a flag
-/// that makes the event loop scan for cancelled calls.
-struct CancelOnDrop<'a> {
+/// Cancels a call when its future is dropped.
+struct CancelOnDrop<'a, T> {
     ticket: Ticket,
+    outcome: oneshot::Receiver<T>,
     /// `None` once the call has completed.
-    calls: Option<&'a Sender<Call>>,
-    has_cancelled_calls: &'a AtomicBool,
+    results: Option<&'a Sender<TaskResult>>,
 }
 
-impl Drop for CancelOnDrop<'_> {
+impl<T> Drop for CancelOnDrop<'_, T> {
     fn drop(&mut self) {
-        if let Some(calls) = self.calls
-            && calls.try_send(Call::Cancel(self.ticket)).is_err()
-        {
-            self.has_cancelled_calls.store(true, Ordering::Relaxed);
+        if let Some(results) = self.results {
+            // If the cancellation overtakes the call, the closed channel stands in for it.
+            self.outcome.close();
+            _ = results.try_send(TaskResult::Cancelled(self.ticket));
         }
     }
 }

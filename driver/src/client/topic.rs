@@ -4,10 +4,7 @@ use super::{
     BroadcastError, Broadcasts, Bytes, CallError, Client, MemberId, MessageStream, PendingCall,
     Responses, Stopped, StreamError, Topic, error::TopicTooLong,
 };
-use crate::{
-    driver::{inbox::Call, tasks::is_handler_of},
-    internals::dialable,
-};
+use crate::{driver::inbox::Outgoing, internals::dialable};
 use ifrit_node::Target;
 use std::net::SocketAddr;
 
@@ -79,16 +76,7 @@ impl TopicClient {
     ) -> PendingCall<Result<T, CallError>> {
         let Self { client, topic } = self.clone();
         PendingCall::new(move |timeout| async move {
-            let is_from_handler = is_handler_of(client.id());
-            let call = |ticket, reply| Call::Request {
-                ticket,
-                to,
-                topic,
-                body,
-                timeout,
-                is_from_handler,
-                reply,
-            };
+            let call = |reply| Outgoing::Request { to, topic, body, timeout, reply };
             let outcome =
                 client.cancellable_call(call).await.map_err(|Stopped| CallError::Stopped)?;
             outcome.unwrap_or(Err(CallError::Cancelled)).map(output)
@@ -138,15 +126,7 @@ impl TopicClient {
     pub fn open_stream(&self, to: MemberId) -> PendingCall<Result<MessageStream, StreamError>> {
         let Self { client, topic } = self.clone();
         PendingCall::new(move |timeout| async move {
-            let is_from_handler = is_handler_of(client.id());
-            let call = |ticket, reply| Call::OpenStream {
-                ticket,
-                to,
-                topic,
-                timeout,
-                is_from_handler,
-                reply,
-            };
+            let call = |reply| Outgoing::Stream { to, topic, timeout, reply };
             let outcome = client.cancellable_call(call).await.ok().flatten();
             outcome.unwrap_or(Err(StreamError::Stopped)).map(MessageStream::new)
         })
@@ -159,7 +139,7 @@ impl TopicClient {
     /// never in part.
     pub async fn broadcast(&self, body: impl Into<Bytes>) -> Result<u64, BroadcastError> {
         let (topic, body) = (self.topic.clone(), body.into());
-        let call = |ticket, reply| Call::Broadcast { ticket, topic, body, reply };
+        let call = |reply| Outgoing::Broadcast { topic, body, reply };
         let outcome = self.client.cancellable_call(call).await.ok().flatten();
         outcome.unwrap_or(Err(BroadcastError::Stopped))
     }

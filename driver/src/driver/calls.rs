@@ -1,10 +1,13 @@
 //! Passes the clients' calls to the node.
 
-use super::{Driver, Phase, Runtime, inbox::Call, waits::Caller};
+use super::{
+    Driver, Phase, Runtime,
+    inbox::{Call, Outgoing, Ticket},
+    waits::{CallId, Caller},
+};
 use crate::driver::limits::STARTUP_EVENTS_RETENTION;
 use ifrit_core::Now;
-use ifrit_node::{CallError, StreamError};
-use std::sync::atomic::Ordering;
+use ifrit_node::{CallError, Code, StreamError};
 
 /// Maximum number of client calls handled per turn.
 const CALLS_PER_TURN: usize = 32;
@@ -22,12 +25,60 @@ impl<R: Runtime> Driver<R> {
         }
     }
 
-    /// Cancels the calls whose callers were dropped but could not queue a cancellation.
-    pub(super) fn cancel_abandoned(&mut self, now: Now) {
-        if self.has_cancelled_calls.swap(false, Ordering::Relaxed) {
-            for ticket in [self.callers.abandoned(), self.mux.abandoned()].concat() {
-                self.on_call(now, Call::Cancel(ticket));
+    fn start(&mut self, now: Now, ticket: Ticket, is_from_handler: bool, call: Outgoing) {
+        let is_unannounced = self.phase == Phase::Unannounced;
+        let (id, caller) = match call {
+            // A cancellation can overtake its call.
+            Outgoing::Request { reply, .. } if reply.is_canceled() => return,
+            Outgoing::Stream { reply, .. } if reply.is_canceled() => return,
+            Outgoing::Message { reply, .. } if reply.is_canceled() => return,
+            Outgoing::Broadcast { reply, .. } if reply.is_canceled() => return,
+
+            Outgoing::Request { reply, .. } if is_unannounced => {
+                return drop(reply.send(Err(CallError::UnknownMember)));
             }
+            Outgoing::Stream { reply, .. } if is_unannounced => {
+                return drop(reply.send(Err(StreamError::UnknownMember)));
+            }
+            Outgoing::Request { to, reply, .. }
+                if self.rejects_call(to.member(), is_from_handler) =>
+            {
+                return drop(reply.send(Err(CallError::Stopped)));
+            }
+            Outgoing::Message { reply, .. } if self.is_winding_down() => {
+                _ = reply.send(Err(CallError::Stopped));
+                return;
+            }
+            // For these two, dropping the reply channel reports that the member has stopped.
+            Outgoing::Stream { to, .. } if self.rejects_call(Some(to), is_from_handler) => return,
+            Outgoing::Broadcast { .. } if self.is_winding_down() => return,
+
+            Outgoing::Request { to, topic, body, timeout, reply } => {
+                let id = self.node.requests(now).send_on_topic(to, topic, body, timeout);
+                (CallId::Request(id), Caller::Request(reply))
+            }
+            Outgoing::Stream { to, topic, timeout, reply } => {
+                let id = self.node.open_stream_on_topic(now, to, topic, timeout);
+                (CallId::Stream(id), Caller::Stream(to, reply))
+            }
+            Outgoing::Message { to, body, timeout, reply } => {
+                let id = self.node.send(now, to, body, timeout);
+                (CallId::Request(id), Caller::Message { reply, is_handler: is_from_handler })
+            }
+            Outgoing::Broadcast { topic, body, reply } => {
+                let id = self.node.broadcast_on_topic(now, topic, body);
+                (CallId::Request(id), Caller::Broadcast(reply))
+            }
+        };
+        self.callers.add(id, ticket, caller);
+    }
+
+    /// Cancels a call. Its outcome still follows, and removes the caller.
+    pub(super) fn cancel(&mut self, now: Now, ticket: Ticket) {
+        match self.callers.id_of(ticket) {
+            Some(CallId::Request(id)) => self.node.requests(now).cancel(id),
+            Some(CallId::Stream(id)) => self.node.stream(now, id).reset(Code::Dropped),
+            None => {}
         }
     }
 
@@ -37,58 +88,8 @@ impl<R: Runtime> Driver<R> {
                 Some(completion) => self.completions.push(completion),
                 None => self.deferred_call = Some(Call::Apply(operation)),
             },
-            // The caller was dropped, and its cancellation may have been lost because the queue was
-            // full.
-            Call::Request { reply, .. } if reply.is_canceled() => {}
-            Call::OpenStream { reply, .. } if reply.is_canceled() => {}
-            Call::Send { reply, .. } if reply.is_canceled() => {}
-            Call::Broadcast { reply, .. } if reply.is_canceled() => {}
-            Call::Request { reply, .. } if self.phase == Phase::Unannounced => {
-                _ = reply.send(Err(CallError::UnknownMember))
-            }
-            Call::OpenStream { reply, .. } if self.phase == Phase::Unannounced => {
-                _ = reply.send(Err(StreamError::UnknownMember))
-            }
-            Call::Request { to, is_from_handler, reply, .. }
-                if self.rejects_call(to.member(), is_from_handler) =>
-            {
-                _ = reply.send(Err(CallError::Stopped))
-            }
-            Call::OpenStream { to, is_from_handler, reply, .. }
-                if self.rejects_call(Some(to), is_from_handler) =>
-            {
-                _ = reply.send(Err(StreamError::Stopped))
-            }
-            Call::Send { reply, .. } if self.is_winding_down() => {
-                _ = reply.send(Err(CallError::Stopped))
-            }
-            // Dropping the reply channel reports that the member has stopped.
-            Call::Broadcast { .. } if self.is_winding_down() => {}
-            Call::Request { ticket, to, topic, body, timeout, reply, .. } => {
-                let id = self.node.requests(now).send_on_topic(to, topic, body, timeout);
-                self.callers.add(id, ticket, Caller::Request(reply));
-            }
-            Call::Cancel(ticket) => {
-                if let Some(id) = self.callers.id_of(ticket) {
-                    self.node.requests(now).cancel(id);
-                }
-                self.mux.cancel(now, &mut self.node, ticket);
-            }
-            Call::OpenStream { ticket, to, topic, timeout, reply, .. } => {
-                let id = self.node.open_stream_on_topic(now, to, topic, timeout);
-                self.mux.add_opening(id, ticket, to, reply);
-            }
-            Call::Send { ticket, to, body, timeout, is_from_handler, reply } => {
-                let id = self.node.send(now, to, body, timeout);
-                self.callers.add(
-                    id,
-                    ticket,
-                    Caller::Message { reply, is_handler: is_from_handler },
-                );
-            }
-            Call::Broadcast { ticket, topic, body, reply } => {
-                let id = self.node.broadcast_on_topic(now, topic, body);
-                self.callers.add(id, ticket, Caller::Broadcast(reply));
+            Call::Start { ticket, is_from_handler, call } => {
+                self.start(now, ticket, is_from_handler, call)
             }
             Call::Ordered(position) => {
                 while let Some(call) = position.take_oldest() {

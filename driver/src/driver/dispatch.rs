@@ -4,14 +4,14 @@ use super::{
     DRAIN_TIMEOUT, Driver, Phase, Runtime, STOP_TIMEOUT,
     handler::Job,
     inbox::{AsyncFn, HandlerResult, JobId, Message, Peer, ShutdownMode, TaskResult},
-    waits::Caller,
+    waits::{CallId, Caller},
     workers::Demand,
 };
 use bytes::Bytes;
 use ifrit_core::{Inbox, MemberId, Now};
 use ifrit_node::{
     CallError, Code, Event, Failure, NodeEvent, NodeInput, Notice, Problem, ProblemKind,
-    ShutdownPhase,
+    ShutdownPhase, StreamEvent,
 };
 use std::time::Duration;
 
@@ -32,20 +32,28 @@ impl<R: Runtime> Driver<R> {
                 }
             }
             NodeEvent::Reply { id, from, result } => {
-                if let Some(Caller::Request(reply)) = self.callers.remove(id) {
+                if let Some(Caller::Request(reply)) = self.callers.remove(CallId::Request(id)) {
                     // `from` is always set for a successful response.
                     let from = from.ok_or(CallError::Lost);
                     _ = reply.send(result.and_then(|body| Ok((from?, body))));
                 }
             }
             NodeEvent::Sent { id, result, .. } => {
-                if let Some(Caller::Message { reply, .. }) = self.callers.remove(id) {
+                if let Some(Caller::Message { reply, .. }) =
+                    self.callers.remove(CallId::Request(id))
+                {
                     _ = reply.send(result);
                 }
             }
             NodeEvent::Published { id, result } => {
-                if let Some(Caller::Broadcast(reply)) = self.callers.remove(id) {
+                if let Some(Caller::Broadcast(reply)) = self.callers.remove(CallId::Request(id)) {
                     _ = reply.send(result);
+                }
+            }
+            NodeEvent::Stream(StreamEvent::Connected { id, result }) => {
+                if let Some(Caller::Stream(peer, reply)) = self.callers.remove(CallId::Stream(id)) {
+                    // If the caller was dropped, the halves are dropped too, which releases the stream.
+                    _ = reply.send(result.map(|()| self.mux.register(id, peer, false)));
                 }
             }
             NodeEvent::Request { token, from, topic, body } => {
@@ -169,6 +177,7 @@ impl<R: Runtime> Driver<R> {
                 }
                 self.feed(now, NodeInput::Resolved { seed, result });
             }
+            TaskResult::Cancelled(ticket) => self.cancel(now, ticket),
             TaskResult::Stream(id, call) => self.mux.on_call(now, &mut self.node, id, call),
             TaskResult::StreamHandled(id) => self.mux.handler_returned(now, &mut self.node, id),
             TaskResult::CaResponded(response) => self.feed(now, NodeInput::Ca(response)),

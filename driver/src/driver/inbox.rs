@@ -42,37 +42,11 @@ pub(crate) type HandlerResult = Result<Bytes, Failure>;
 /// A call from a client to the event loop.
 pub(crate) enum Call {
     Apply(Operation),
-    Request {
+    /// Starts a call in the node, which ends in exactly one outcome.
+    Start {
         ticket: Ticket,
-        to: Target,
-        topic: Topic,
-        body: Bytes,
-        timeout: Duration,
         is_from_handler: bool,
-        reply: RequestReply,
-    },
-    Cancel(Ticket),
-    OpenStream {
-        ticket: Ticket,
-        to: MemberId,
-        topic: Topic,
-        timeout: Duration,
-        is_from_handler: bool,
-        reply: StreamReply<StreamHalves>,
-    },
-    Send {
-        ticket: Ticket,
-        to: MemberId,
-        body: Bytes,
-        timeout: Duration,
-        is_from_handler: bool,
-        reply: MessageReply,
-    },
-    Broadcast {
-        ticket: Ticket,
-        topic: Topic,
-        body: Bytes,
-        reply: BroadcastReply,
+        call: Outgoing,
     },
     /// The position of a message or a broadcast in the sequencer. Handling it also handles all
     /// earlier calls there.
@@ -88,6 +62,13 @@ pub(crate) enum Call {
         timeout: Duration,
         done: oneshot::Sender<ShutdownOutcome>,
     },
+}
+
+pub(crate) enum Outgoing {
+    Request { to: Target, topic: Topic, body: Bytes, timeout: Duration, reply: RequestReply },
+    Stream { to: MemberId, topic: Topic, timeout: Duration, reply: StreamReply<StreamHalves> },
+    Message { to: MemberId, body: Bytes, timeout: Duration, reply: MessageReply },
+    Broadcast { topic: Topic, body: Bytes, reply: BroadcastReply },
 }
 
 /// A type-erased async function.
@@ -206,6 +187,8 @@ pub(crate) enum TaskResult {
         result: Result<Vec<SocketAddr>, String>,
     },
     CaResponded(CaResponse),
+    /// The application dropped the future of a call that it had queued.
+    Cancelled(Ticket),
     /// The application performed an operation on a stream.
     Stream(StreamId, StreamCall),
     /// The handler of a stream has ended.

@@ -85,11 +85,7 @@ use ifrit_node::{
     Broadcast, CaRequest, CaResponse, Event, Node, NodeInput, NodeOutput, Problem, ProblemKind,
     ShutdownOutcome, ShutdownPhase,
 };
-use std::{
-    pin::Pin,
-    sync::{Arc, atomic::AtomicBool},
-    time::Duration,
-};
+use std::{pin::Pin, time::Duration};
 
 /// Maximum number of packets read per turn. With 64 signature checks of 40 µs each, a turn takes
 /// about 3 ms.
@@ -135,8 +131,6 @@ pub(crate) struct Driver<R: Runtime> {
     broadcasts: Publisher<Broadcast>,
     callers: Callers,
     observers: Vec<Observer>,
-    /// Set when a cancellation could not be sent because the call queue was full.
-    has_cancelled_calls: Arc<AtomicBool>,
     conditions: Conditions,
     persister: Persister,
     lookups: Lookups,
@@ -170,7 +164,6 @@ pub(crate) struct DriverConfig<R: Runtime> {
     pub(crate) spawner: Option<Spawner>,
     pub(crate) registry: Registry,
     pub(crate) limits: Limits,
-    pub(crate) has_cancelled_calls: Arc<AtomicBool>,
     pub(crate) trace: Option<TraceWriter>,
     pub(crate) stopping: Trigger,
     pub(crate) is_announced: bool,
@@ -233,7 +226,6 @@ impl<R: Runtime> Driver<R> {
             log: EventLog::default(),
             broadcasts: config.broadcasts,
             callers: Callers::default(),
-            has_cancelled_calls: config.has_cancelled_calls,
             conditions: Conditions::default(),
             persister: Persister::new(config.store),
             observers: Vec::new(),
@@ -379,7 +371,6 @@ impl<R: Runtime> Driver<R> {
 
         if self.is_alive() {
             self.process_calls(now);
-            self.cancel_abandoned(now);
             self.run_message_handler(now);
         }
         now

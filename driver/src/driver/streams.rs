@@ -4,7 +4,7 @@
 use super::{
     inbox::{
         Batch, Peer, Release, Side, StreamCall, StreamHalf, StreamHalves, StreamHandler,
-        StreamReply, TaskResult, Ticket,
+        StreamReply, TaskResult,
     },
     registry::Registry,
     runtime::Runtime,
@@ -160,9 +160,6 @@ async fn handle(handler: StreamHandler, peer: Peer, halves: StreamHalves) {
 pub(crate) struct StreamMux {
     /// Number of running handlers.
     running: usize,
-    opening: BTreeMap<StreamId, (Ticket, MemberId, StreamReply<StreamHalves>)>,
-    /// The ids of the streams that are opening.
-    tickets: BTreeMap<Ticket, StreamId>,
     streams: BTreeMap<StreamId, Waiters>,
     results: Sender<TaskResult>,
 }
@@ -170,37 +167,7 @@ pub(crate) struct StreamMux {
 impl StreamMux {
     /// Creates a multiplexer whose streams send their calls to `results`.
     pub(crate) fn new(results: Sender<TaskResult>) -> Self {
-        Self {
-            running: 0,
-            opening: BTreeMap::new(),
-            tickets: BTreeMap::new(),
-            streams: BTreeMap::new(),
-            results,
-        }
-    }
-
-    pub(crate) fn add_opening(
-        &mut self,
-        id: StreamId,
-        ticket: Ticket,
-        to: MemberId,
-        reply: StreamReply<StreamHalves>,
-    ) {
-        self.opening.insert(id, (ticket, to, reply));
-        self.tickets.insert(ticket, id);
-    }
-
-    /// Returns the tickets of the opening streams whose callers were dropped.
-    pub(crate) fn abandoned(&self) -> Vec<Ticket> {
-        let abandoned = self.opening.values().filter(|(_, _, reply)| reply.is_canceled());
-        abandoned.map(|(ticket, ..)| *ticket).collect()
-    }
-
-    /// Stops opening a stream. Its `Connected` event still follows.
-    pub(crate) fn cancel(&mut self, now: Now, node: &mut Node, ticket: Ticket) {
-        if let Some(id) = self.tickets.remove(&ticket) {
-            node.stream(now, id).reset(Code::Dropped);
-        }
+        Self { running: 0, streams: BTreeMap::new(), results }
     }
 
     /// Handles a call on one half of a stream. The stream stays registered until both halves are
@@ -273,14 +240,6 @@ impl StreamMux {
         event: StreamEvent,
     ) {
         match event {
-            StreamEvent::Connected { id, result } => {
-                let Some((ticket, peer, reply)) = self.opening.remove(&id) else { return };
-                self.tickets.remove(&ticket);
-
-                let halves = result.map(|()| self.register(id, peer, false));
-                // If the caller was dropped, the halves are dropped too, which releases the stream.
-                _ = reply.send(halves);
-            }
             StreamEvent::Incoming { id, from, topic } => {
                 let peer = Peer::new(from, node);
                 self.accept(tasks, registry.streams.get(&topic), node.stream(now, id), id, peer);
@@ -322,7 +281,12 @@ impl StreamMux {
         }
     }
 
-    fn register(&mut self, id: StreamId, peer: MemberId, is_incoming: bool) -> StreamHalves {
+    pub(super) fn register(
+        &mut self,
+        id: StreamId,
+        peer: MemberId,
+        is_incoming: bool,
+    ) -> StreamHalves {
         self.streams.insert(id, Waiters { is_incoming, ..Waiters::default() });
         StreamHalf::pair(id, peer, is_incoming, &self.results)
     }

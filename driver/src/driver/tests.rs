@@ -122,7 +122,6 @@ fn driver<S: Socket>(socket: S, store: Option<Store>) -> (Driver<Stalled<S>>, Se
         spawner: None,
         registry: Registry::default(),
         limits: Limits::default(),
-        has_cancelled_calls: Arc::default(),
         trace: None,
     };
     (Driver::new(config), calls)
@@ -131,7 +130,8 @@ fn driver<S: Socket>(socket: S, store: Option<Store>) -> (Driver<Stalled<S>>, Se
 /// Shuts down a member, and returns the elapsed time and the gossip time.
 fn measure_shutdown(mode: ShutdownMode) -> (Duration, Duration) {
     let dir = tempfile::tempdir().expect("create temp dir");
-    let (driver, calls) = driver(FullSocket, Some(Store::open(dir.path()).expect("open store")));
+    let (mut driver, calls) =
+        driver(FullSocket, Some(Store::open(dir.path()).expect("open store")));
     let runtime = driver.tasks.runtime.clone();
     let start = runtime.now();
     let gossip_time = driver.node.view().params().gossip_time;
@@ -139,9 +139,7 @@ fn measure_shutdown(mode: ShutdownMode) -> (Duration, Duration) {
     // Send a request without a timeout. Its handshake gets stuck because the socket is never
     // writable.
     let (reply, _response) = oneshot::channel();
-    let request = Call::Request {
-        is_from_handler: false,
-        ticket: 0,
+    let request = inbox::Outgoing::Request {
         to: Target::Addr(PEER),
         topic: ifrit_node::Topic::default(),
         body: vec![7; 1000].into(),
@@ -149,10 +147,11 @@ fn measure_shutdown(mode: ShutdownMode) -> (Duration, Duration) {
         reply,
     };
     let (done, mut ended) = oneshot::channel();
+    let now = driver.now();
+    driver.on_call(now, Call::Start { ticket: 0, is_from_handler: false, call: request });
     // Draining would wait for the request. Its dial, which fills the socket, goes on.
-    for call in [request, Call::Cancel(0), Call::Shutdown { mode, timeout: DRAIN_TIMEOUT, done }] {
-        assert!(calls.try_send(call).is_ok());
-    }
+    driver.cancel(now, 0);
+    assert!(calls.try_send(Call::Shutdown { mode, timeout: DRAIN_TIMEOUT, done }).is_ok());
     let run = driver.run(signal::signal().0);
     pin_mut!(run);
     while run.as_mut().poll(&mut Context::from_waker(Waker::noop())) == Poll::Pending {}
@@ -235,16 +234,8 @@ fn probe_flood_does_not_starve_the_node_of_a_slow_member() {
     let (reply, _response) = oneshot::channel();
     let to = Target::Addr(PEER);
     let (topic, body) = Default::default();
-    let request = Call::Request {
-        is_from_handler: false,
-        ticket: 0,
-        to,
-        topic,
-        body,
-        timeout: Duration::MAX,
-        reply,
-    };
-    assert!(calls.try_send(request).is_ok());
+    let call = inbox::Outgoing::Request { to, topic, body, timeout: Duration::MAX, reply };
+    assert!(calls.try_send(Call::Start { ticket: 0, is_from_handler: false, call }).is_ok());
     for _ in 0..100 {
         driver.turn(WakeReason::Ready);
     }

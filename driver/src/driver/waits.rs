@@ -1,47 +1,49 @@
 //! Callers that wait: for the outcome of a call in the node, or for a condition.
 
-use super::inbox::{BroadcastReply, Condition, MessageReply, RequestReply, Ticket};
+use super::inbox::{
+    BroadcastReply, Condition, MessageReply, RequestReply, StreamHalves, StreamReply, Ticket,
+};
 use futures_channel::oneshot;
-use ifrit_core::Mono;
-use ifrit_node::{Node, RequestId};
+use ifrit_core::{MemberId, Mono};
+use ifrit_node::{Node, RequestId, StreamId};
 use std::{collections::BTreeMap, time::Duration};
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum CallId {
+    /// A request, message or broadcast.
+    Request(RequestId),
+    Stream(StreamId),
+}
 
 pub(super) enum Caller {
     Request(RequestReply),
     Message { reply: MessageReply, is_handler: bool },
     Broadcast(BroadcastReply),
+    Stream(MemberId, StreamReply<StreamHalves>),
 }
 
 impl Caller {
-    fn is_dropped(&self) -> bool {
-        match self {
-            Self::Request(reply) => reply.is_canceled(),
-            Self::Message { reply, .. } => reply.is_canceled(),
-            Self::Broadcast(reply) => reply.is_canceled(),
-        }
-    }
-
     fn is_sending_handler(&self) -> bool {
         matches!(self, Self::Message { is_handler: true, .. })
     }
 }
 
-/// The caller of each request, message and broadcast that the node holds.
+/// The caller of each call that the node holds.
 #[derive(Default)]
 pub(super) struct Callers {
-    callers: BTreeMap<RequestId, (Ticket, Caller)>,
-    ids: BTreeMap<Ticket, RequestId>,
+    callers: BTreeMap<CallId, (Ticket, Caller)>,
+    ids: BTreeMap<Ticket, CallId>,
     sending_handlers: usize,
 }
 
 impl Callers {
-    pub(super) fn add(&mut self, id: RequestId, ticket: Ticket, caller: Caller) {
+    pub(super) fn add(&mut self, id: CallId, ticket: Ticket, caller: Caller) {
         self.sending_handlers += usize::from(caller.is_sending_handler());
         self.ids.insert(ticket, id);
         self.callers.insert(id, (ticket, caller));
     }
 
-    pub(super) fn remove(&mut self, id: RequestId) -> Option<Caller> {
+    pub(super) fn remove(&mut self, id: CallId) -> Option<Caller> {
         let (ticket, caller) = self.callers.remove(&id)?;
         self.ids.remove(&ticket);
         self.sending_handlers -= usize::from(caller.is_sending_handler());
@@ -53,19 +55,13 @@ impl Callers {
     }
 
     /// Returns the id of a call that has no outcome yet.
-    pub(super) fn id_of(&self, ticket: Ticket) -> Option<RequestId> {
+    pub(super) fn id_of(&self, ticket: Ticket) -> Option<CallId> {
         self.ids.get(&ticket).copied()
     }
 
     /// Returns `true` if a handler is waiting for the outcome of a message.
     pub(super) fn has_sending_handler(&self) -> bool {
         self.sending_handlers > 0
-    }
-
-    /// Returns the tickets of the callers that were dropped.
-    pub(super) fn abandoned(&self) -> Vec<Ticket> {
-        let abandoned = self.callers.values().filter(|(_, caller)| caller.is_dropped());
-        abandoned.map(|(ticket, _)| *ticket).collect()
     }
 }
 
@@ -83,14 +79,6 @@ struct Waiter {
     interval: Duration,
     due: Mono,
     met: oneshot::Sender<()>,
-}
-
-impl Waiter {
-    /// Schedules the next poll, and returns `true` if the condition is met.
-    fn check(&mut self, now: Mono, node: &Node) -> bool {
-        self.due = now + self.interval;
-        (self.condition)(now, node)
-    }
 }
 
 impl Conditions {
@@ -124,8 +112,11 @@ impl Conditions {
         self.waiting.retain(|waiter| !waiter.met.is_canceled());
 
         let met = self.waiting.extract_if(.., |waiter| {
-            let is_due = check_all || waiter.due <= now;
-            is_due && waiter.check(now, node)
+            if !check_all && waiter.due > now {
+                return false;
+            }
+            waiter.due = now + waiter.interval;
+            (waiter.condition)(now, node)
         });
         for waiter in met {
             _ = waiter.met.send(());

@@ -63,8 +63,9 @@ pub enum NodeEvent {
         result: Result<u64, BroadcastError>,
     },
     /// The event loop has not reported the result of a [`NodeOutput`](crate::NodeOutput) within
-    /// 45 s, has not responded to a cancelled request, or its monotonic clock stands still. The text names the mistake and its consequence,
-    /// and is also logged as a warning. Emitted once per kind of mistake.
+    /// 45 s, has not responded to a cancelled request, or its monotonic clock stands still. The
+    /// text names the mistake and its consequence, and is also logged as a warning. Emitted once
+    /// per kind of mistake.
     Unreported(&'static str),
     /// Application gossip from a neighbour. Optionally reply with
     /// [`Requests::respond`](crate::Requests::respond).

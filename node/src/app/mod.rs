@@ -90,8 +90,6 @@ struct Parts {
     disseminator: Disseminator,
     /// Whether the node has stopped, in which case new operations fail.
     is_closed: bool,
-    /// Whether the node is about to stop, in which case it refuses new work from peers.
-    is_draining: bool,
 }
 
 impl Parts {
@@ -108,7 +106,7 @@ impl Parts {
             stream_type::CREDIT => self.messages.credit.accept(key, from),
             stream_type::ECHO => return self.incoming.accept(key, from, header, io),
             // The remaining types bring new work for the application.
-            _ if self.is_draining => None,
+            _ if self.incoming.is_draining() => None,
             stream_type::REQUEST | stream_type::GOSSIP => {
                 return self.incoming.accept(key, from, header, io);
             }
@@ -149,7 +147,6 @@ impl App {
             framing: Framing::default(),
             disseminator: Disseminator::new(signer.clone(), limits.broadcast_bytes),
             is_closed: false,
-            is_draining: false,
         };
 
         Self {
@@ -463,7 +460,6 @@ impl<'a> Session<'a> {
     /// Refuses the work from peers that is new or waits for capacity, and asks neighbours to confirm
     /// the local member's broadcasts.
     pub(crate) fn drain(&mut self) {
-        self.parts.is_draining = true;
         self.parts.gossip.set(None);
         self.parts.incoming.refuse_unstarted(false, &mut self.io);
         self.parts.messages.refuse_waiting(&mut self.io);

@@ -123,9 +123,9 @@ impl Node {
     /// Sets the application's gossip payload, or stops gossiping if `content` is `None`. Once per
     /// [interval](crate::NodeConfig::gossip_interval), the payload is sent to the closest live member in
     /// each direction on one ring, cycling through the rings. The recipients get
-    /// [`NodeEvent::Gossip`](crate::NodeEvent::Gossip), and their responses are reported as [`NodeEvent::GossipReply`](crate::NodeEvent::GossipReply). Lost
-    /// gossip is not retransmitted, and an unresponsive neighbour does not delay gossip to other
-    /// members.
+    /// [`NodeEvent::Gossip`](crate::NodeEvent::Gossip), and their responses are reported as
+    /// [`NodeEvent::GossipReply`](crate::NodeEvent::GossipReply). Lost gossip is not retransmitted,
+    /// and an unresponsive neighbour does not delay gossip to other members.
     ///
     /// # Errors
     /// Fails if `content` exceeds [`GOSSIP_MAX`]. The previous payload then remains in effect.

@@ -73,9 +73,9 @@ impl Node {
     /// Leaves the cluster in order. Keep running the event loop until [`NodeEvent::Stopped`].
     ///
     /// The member first sets its draining flag, and serves until that has spread. It then refuses
-    /// the work that has not reached the application, finishes the rest and its own calls, and hands its broadcasts and values to its
-    /// neighbours. Together, these steps take at most `drain_timeout`. Finally, the member tells
-    /// the others that it has left.
+    /// the work that has not reached the application, finishes the rest and its own calls, and
+    /// hands its broadcasts and values to its neighbours. Together, these steps take at most
+    /// `drain_timeout`. Finally, the member tells the others that it has left.
     ///
     /// To hand over your own data first, send [`Command::SetDraining`], and wait for
     /// [`View::draining_known_at`](ifrit_core::view::View::draining_known_at). Then transfer the

@@ -38,7 +38,6 @@ use std::{
     io,
     net::SocketAddr,
     path::{Path, PathBuf},
-    sync::{Arc, atomic::AtomicBool},
     time::Duration,
 };
 use tracing::{Instrument, Span, field::display};
@@ -150,7 +149,6 @@ impl<R: Runtime> Builder<R> {
         broadcasts.start_backlog();
 
         let (calls, received) = async_channel::bounded(CALLS_MAX);
-        let has_cancelled_calls = Arc::<AtomicBool>::default();
         let (on_stopping, stopping) = signal();
         let (on_closed, closed) = signal();
         let roster = SharedRoster::new(&node.view());
@@ -168,7 +166,6 @@ impl<R: Runtime> Builder<R> {
             spawner,
             registry,
             limits,
-            has_cancelled_calls: has_cancelled_calls.clone(),
             trace,
             stopping: on_stopping,
             is_announced: self.is_announced,
@@ -185,7 +182,7 @@ impl<R: Runtime> Builder<R> {
             broadcasts,
             address: address.clone(),
             signer,
-            has_cancelled_calls,
+            results: driver.results(),
             stopping,
             closed,
             is_announced: self.is_announced.into(),
