@@ -21,12 +21,14 @@ pub(super) struct AuditBound {
 }
 
 impl Invariant for AuditBound {
-    fn was_exercised(&self, snapshot: &WorldSnapshot<'_>) -> bool {
+    fn lacked(&self, snapshot: &WorldSnapshot<'_>) -> Option<&'static str> {
         let is_due = |(member, fact): (usize, &MemberFacts)| {
             fact.crashed
                 .is_some_and(|at| snapshot.now().since(at) > bound(snapshot, member, member))
         };
-        snapshot.world.has_audits() && snapshot.truth.facts.iter().enumerate().any(is_due)
+        let has_checked =
+            snapshot.world.has_audits() && snapshot.truth.facts.iter().enumerate().any(is_due);
+        (!has_checked).then_some("a crash that is older than the audit bound")
     }
 
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {

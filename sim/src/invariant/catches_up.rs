@@ -5,7 +5,10 @@
 //! They fit if they need at most [`USABLE`] of each link, although each may cross it once for every
 //! member on its far side. Any other load counts as a fault, because it takes an unknown share.
 
-use super::{Findings, Invariant};
+use super::{
+    Findings, Invariant, Premise,
+    premises::{FILLS_QUEUES, Grace, STABLE_IDENTITIES},
+};
 use crate::world::{
     loads::{CallKind, Flow},
     snapshot::WorldSnapshot,
@@ -24,6 +27,9 @@ const CURRENT_GOSSIP_TIMES: u32 = 8;
 /// Copies of each broadcast that a member may receive, on average.
 const COPIES_MAX: f64 = 1.2;
 
+const PREMISES: &[Premise] =
+    &[STABLE_IDENTITIES, Premise::after(FILLS_QUEUES, Grace::Fixed(Duration::from_secs(1)))];
+
 #[derive(Debug, Default)]
 pub(super) struct CatchesUp {
     /// The time from which all members must be current, or `None` during a fault.
@@ -33,8 +39,14 @@ pub(super) struct CatchesUp {
 }
 
 impl Invariant for CatchesUp {
-    fn was_exercised(&self, snapshot: &WorldSnapshot<'_>) -> bool {
-        self.has_checked || snapshot.world.loads.broadcasts.sent() == 0
+    fn premises(&self) -> &'static [Premise] {
+        PREMISES
+    }
+
+    fn lacked(&self, snapshot: &WorldSnapshot<'_>) -> Option<&'static str> {
+        let has_broadcasts = snapshot.world.loads.broadcasts.sent() > 0;
+        (has_broadcasts && !self.has_checked)
+            .then_some("time to catch up, on links that fit the load")
     }
 
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
@@ -43,8 +55,7 @@ impl Invariant for CatchesUp {
             return;
         }
 
-        let has_fault = snapshot.truth.faulty_until >= Some(now - Duration::from_secs(1));
-        let Some(spare) = spare_rate(snapshot).filter(|_| !has_fault) else {
+        let Some(spare) = spare_rate(snapshot).filter(|_| snapshot.meets(PREMISES)) else {
             self.due = None;
             return;
         };

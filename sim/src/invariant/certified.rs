@@ -19,14 +19,23 @@ fn check(snapshot: &WorldSnapshot<'_>, stored: &StoredRecords<'_>) -> Option<Fin
         return Some(Finding::new(Some(*observer), detail));
     };
 
-    let issued = snapshot.world.certificate(subject);
+    // The real CA hands each certificate straight to its member.
+    let own = snapshot.view(subject).filter(|own| own.me() == *member);
+    let issued = match snapshot.world.ca() {
+        Some(_) => own.as_ref()?.own_certificate().der(),
+        None => snapshot.world.certificate(subject),
+    };
     if der == issued {
         return None;
     }
 
     let cluster = snapshot.world.pki();
-    let root =
-        if view.root() == cluster.root() { cluster.root() } else { cluster.successor().root() };
+    let real = snapshot.world.ca().map(|ca| ca.root());
+    let root = match &real {
+        Some(root) => root,
+        None if view.root() == cluster.root() => cluster.root(),
+        None => cluster.successor().root(),
+    };
     let parse = |der| Certificate::parse(der, root).ok();
     let genuine = parse(der).filter(|stored| stored.verify(root, &*cluster.verifier()));
     let has_issued_key =

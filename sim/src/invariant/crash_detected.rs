@@ -12,7 +12,9 @@
 //! If the scenario limits CPU time, the bound grows with the slowdown. It also grows if the scenario
 //! has delayed the packets of the crashed member or the observer, but not for any other delay (R25).
 
-use super::{Findings, Invariant, overdue::Overdue, ring_order::RingOrder};
+use super::{
+    Findings, Invariant, Premise, overdue::Overdue, premises::PAIRS_CAN_TALK, ring_order::RingOrder,
+};
 use crate::world::snapshot::{MemberFacts, WorldSnapshot};
 use ifrit_core::Mono;
 
@@ -23,6 +25,10 @@ pub(super) struct CrashDetected {
 }
 
 impl Invariant for CrashDetected {
+    fn premises(&self) -> &'static [Premise] {
+        PAIRS_CAN_TALK
+    }
+
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         let truth = snapshot.truth;
         let has_crashed = |subject: usize| truth.facts[subject].crashed.is_some();

@@ -8,15 +8,19 @@
 //! rejects current notes (R20) and keeps stale epochs for its peers.
 
 use super::{
-    Findings, Invariant,
+    Findings, Invariant, Premise,
+    premises::{LONG_CALM, NO_GRACE, STABLE_IDENTITIES},
     ring_order::{RingOrder, is_monitor},
 };
-use crate::world::snapshot::WorldSnapshot;
+use crate::world::snapshot::{FaultKind, WorldSnapshot};
 use ifrit_core::{
     Mono,
     internals::SUPPORTS,
     view::{State, Suspicion, View},
 };
+
+const PREMISES: &[Premise] =
+    &[STABLE_IDENTITIES, LONG_CALM, Premise::after(&[FaultKind::NetworkLoss], NO_GRACE)];
 
 #[derive(Debug, Default)]
 pub(super) struct Duty {
@@ -26,9 +30,8 @@ pub(super) struct Duty {
 }
 
 impl Invariant for Duty {
-    fn was_exercised(&self, snapshot: &WorldSnapshot<'_>) -> bool {
-        snapshot.now() >= snapshot.truth.last_disturbance + snapshot.bound() * 2
-            && snapshot.world.net.conditions.loss_ppm == 0
+    fn premises(&self) -> &'static [Premise] {
+        PREMISES
     }
 
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
@@ -39,7 +42,7 @@ impl Invariant for Duty {
             *since = ready.then(|| since.unwrap_or(snapshot.now()));
         }
 
-        if !self.was_exercised(snapshot) {
+        if !snapshot.meets(PREMISES) {
             return;
         }
 

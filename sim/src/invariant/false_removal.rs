@@ -7,7 +7,8 @@
 //! as an excused violation, because the operator can correct it.
 
 use super::{
-    Findings, Invariant,
+    Findings, Invariant, Premise,
+    premises::USABLE_NETWORK,
     ring_order::{RingOrder, Row},
 };
 use crate::world::{
@@ -25,6 +26,10 @@ pub(super) struct FalseRemoval {
 }
 
 impl Invariant for FalseRemoval {
+    fn premises(&self) -> &'static [Premise] {
+        &[USABLE_NETWORK]
+    }
+
     fn on_notice(
         &mut self,
         snapshot: &WorldSnapshot<'_>,
@@ -82,7 +87,7 @@ mod tests {
     /// Byzantine predecessors of member 2 by ring and distance.
     fn findings(attackers: &[(u8, isize)], change: impl FnOnce(&mut Period)) -> Findings {
         let mut world = World::converged(Setup::new(16, 1).rings(7));
-        let mut truth = GroundTruth::new(16, 16, Mono::ORIGIN, &world.params(), Mono::ORIGIN);
+        let mut truth = GroundTruth::new(16, 16, Mono::ORIGIN, &world.params());
         for (ring, steps) in attackers {
             truth.facts[world.along(*ring, 2, -steps)].correct = false;
         }

@@ -8,10 +8,10 @@
 //! restore, the calm begins 30 s later, because the CA waits that long for the records that its
 //! backup lacks.
 
-use super::{Findings, Invariant};
+use super::{Findings, Invariant, Premise, premises::Grace};
 use crate::world::{
     AdmissionMethod, Observation,
-    snapshot::{WorldSnapshot, ledger::Entry},
+    snapshot::{FaultKind, WorldSnapshot, ledger::Entry},
 };
 use core::time::Duration;
 use ifrit_core::{
@@ -25,6 +25,14 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) const BOUND: Duration = Duration::from_secs(60);
 /// Time after its cause within which a problem ends.
 const PROBLEM_BOUND: Duration = Duration::from_secs(30);
+
+/// What ends the calm.
+pub(crate) const FAULTS: &[FaultKind] = {
+    use FaultKind::*;
+    &[Lifecycle, Pause, Change, Repair, Outage, Loss, LongRoundTrips, LimitedLink, CaOutage]
+};
+const CALM: &[Premise] = &[Premise::after(FAULTS, Grace::Fixed(BOUND))];
+const CAUSES_ENDED: &[Premise] = &[Premise::after(FAULTS, Grace::Fixed(PROBLEM_BOUND))];
 
 pub(super) fn all() -> Vec<(&'static str, Box<dyn Invariant>)> {
     vec![
@@ -47,10 +55,6 @@ impl WorldSnapshot<'_> {
         self.owed().filter_map(|(member, _)| Some((member, self.view(member)?)))
     }
 
-    fn has_been_calm_for(&self, span: Duration) -> bool {
-        self.truth.ledger.calm(self.now()) >= span
-    }
-
     fn open_problems(&self, member: usize) -> String {
         let problems = self.world.problems(member).map(|open| format!("; {}", open.problem));
         problems.collect()
@@ -67,7 +71,7 @@ struct NoLockout;
 
 impl Invariant for NoLockout {
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
-        let is_calm = snapshot.has_been_calm_for(BOUND);
+        let is_calm = snapshot.meets(CALM);
 
         for (member, _) in snapshot.owed() {
             // A supervisor does not repeat a start that has failed for good.
@@ -104,8 +108,12 @@ impl Invariant for NoLockout {
         }
     }
 
-    fn was_exercised(&self, snapshot: &WorldSnapshot<'_>) -> bool {
-        snapshot.has_been_calm_for(BOUND)
+    fn premises(&self) -> &'static [Premise] {
+        &[]
+    }
+
+    fn final_premises(&self) -> &'static [Premise] {
+        CALM
     }
 }
 
@@ -144,7 +152,7 @@ impl Invariant for StaysRevoked {
     }
 
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
-        if !snapshot.has_been_calm_for(BOUND) {
+        if !snapshot.meets(CALM) {
             return;
         }
 
@@ -161,8 +169,18 @@ impl Invariant for StaysRevoked {
         }
     }
 
-    fn was_exercised(&self, snapshot: &WorldSnapshot<'_>) -> bool {
-        snapshot.truth.ledger.members.iter().any(|entry| !entry.revoked.is_empty())
+    fn premises(&self) -> &'static [Premise] {
+        &[]
+    }
+
+    fn lacked(&self, snapshot: &WorldSnapshot<'_>) -> Option<&'static str> {
+        snapshot
+            .truth
+            .ledger
+            .members
+            .iter()
+            .all(|entry| entry.revoked.is_empty())
+            .then_some("a revocation")
     }
 }
 
@@ -172,7 +190,7 @@ struct Acknowledged;
 
 impl Invariant for Acknowledged {
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
-        let Some(ca) = snapshot.world.ca().filter(|_| snapshot.has_been_calm_for(BOUND)) else {
+        let Some(ca) = snapshot.world.ca() else {
             return;
         };
         let root = ca.root();
@@ -209,8 +227,8 @@ impl Invariant for Acknowledged {
         }
     }
 
-    fn was_exercised(&self, snapshot: &WorldSnapshot<'_>) -> bool {
-        snapshot.has_been_calm_for(BOUND)
+    fn premises(&self) -> &'static [Premise] {
+        CALM
     }
 }
 
@@ -219,6 +237,10 @@ impl Invariant for Acknowledged {
 struct OneHolder;
 
 impl Invariant for OneHolder {
+    fn premises(&self) -> &'static [Premise] {
+        &[]
+    }
+
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         let is_reusable = snapshot
             .world
@@ -253,10 +275,6 @@ struct ProblemsEnd;
 
 impl Invariant for ProblemsEnd {
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
-        if !snapshot.has_been_calm_for(PROBLEM_BOUND) {
-            return;
-        }
-
         for (member, _) in snapshot.owed() {
             for open in snapshot.world.problems(member) {
                 findings.violation(
@@ -267,8 +285,8 @@ impl Invariant for ProblemsEnd {
         }
     }
 
-    fn was_exercised(&self, snapshot: &WorldSnapshot<'_>) -> bool {
-        snapshot.has_been_calm_for(PROBLEM_BOUND)
+    fn premises(&self) -> &'static [Premise] {
+        CAUSES_ENDED
     }
 }
 
@@ -294,7 +312,7 @@ impl Invariant for StillOperable {
         self.judged = refusals.len();
 
         let was_unsaved = core::mem::take(&mut self.unsaved);
-        if !snapshot.has_been_calm_for(BOUND) {
+        if !snapshot.meets(CALM) {
             return;
         }
         for (member, view) in snapshot.owed_views() {
@@ -317,7 +335,11 @@ impl Invariant for StillOperable {
         }
     }
 
-    fn was_exercised(&self, snapshot: &WorldSnapshot<'_>) -> bool {
-        snapshot.has_been_calm_for(BOUND)
+    fn premises(&self) -> &'static [Premise] {
+        &[]
+    }
+
+    fn final_premises(&self) -> &'static [Premise] {
+        CALM
     }
 }

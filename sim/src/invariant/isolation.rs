@@ -14,14 +14,18 @@
 //! Up to 5 % loss counts as healthy, but an attacker does not. A call is exempt if its recipient
 //! has crashed, or if either end has recently paused.
 
-use super::{Findings, Invariant, recovery};
+use super::{
+    Findings, Invariant, Premise,
+    premises::{Grace, STABLE_IDENTITIES},
+    recovery,
+};
 use crate::{
     numbers,
     world::{
         CallErrorKind,
         client::TICK,
         loads::{Call, CallKind, Departure, Flow, Workload},
-        snapshot::WorldSnapshot,
+        snapshot::{FaultKind, WorldSnapshot},
     },
 };
 use core::time::Duration;
@@ -55,6 +59,18 @@ const LEAVE_MARGIN: Duration = Duration::from_millis(100);
 /// The default time for which `leave` waits for unfinished work.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
+const HEALTHY: Premise = Premise::unless(
+    &[
+        FaultKind::Change,
+        FaultKind::Outage,
+        FaultKind::Impairment,
+        FaultKind::Attacker,
+        FaultKind::LimitedLink,
+    ],
+    Grace::Settling,
+);
+const PREMISES: &[Premise] = &[STABLE_IDENTITIES, HEALTHY];
+
 #[derive(Debug, Default)]
 pub(super) struct Isolation {
     /// Numbers of the calls and departures that have been judged or skipped.
@@ -72,23 +88,28 @@ pub(super) struct Isolation {
 }
 
 impl Invariant for Isolation {
-    fn was_exercised(&self, snapshot: &WorldSnapshot<'_>) -> bool {
-        self.has_judged || snapshot.world.loads.flows.is_empty()
+    fn premises(&self) -> &'static [Premise] {
+        PREMISES
+    }
+
+    fn lacked(&self, snapshot: &WorldSnapshot<'_>) -> Option<&'static str> {
+        let has_load = !snapshot.world.loads.flows.is_empty();
+        (has_load && !self.has_judged).then_some("a call on a healthy network")
     }
 
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         let loads = &snapshot.world.loads;
-        if !snapshot.truth.is_healthy {
-            return;
-        }
+        let is_healthy = |at| PREMISES.iter().all(|premise| snapshot.breach(premise, at).is_none());
 
         for call in &loads.calls[self.calls..] {
             self.record_late_failure(snapshot, call);
         }
-        for call in &loads.calls[self.calls..] {
+        for call in loads.calls[self.calls..].iter().filter(|call| is_healthy(call.began)) {
             self.check_call(snapshot, call, findings);
         }
-        for departure in &loads.departures[self.departures..] {
+        for departure in
+            loads.departures[self.departures..].iter().filter(|it| is_healthy(it.began))
+        {
             check_departure(snapshot, departure, findings);
         }
         self.calls = loads.calls.len();

@@ -19,12 +19,12 @@
 //!
 //! If links are severed during the join, the check starts over once they must have been replaced.
 
-use super::{Findings, Invariant, lost::findable_contacts};
+use super::{Findings, Invariant, Premise, lost::findable_contacts, premises::PAIRS_CAN_TALK};
 use crate::{
     numbers,
     world::{
         Observation,
-        snapshot::{RemovalKind, WorldSnapshot},
+        snapshot::{FaultKind, RemovalKind, WorldSnapshot},
     },
 };
 use core::time::Duration;
@@ -64,6 +64,10 @@ struct Synced {
 }
 
 impl Invariant for Join {
+    fn premises(&self) -> &'static [Premise] {
+        PAIRS_CAN_TALK
+    }
+
     fn on_notice(
         &mut self,
         snapshot: &WorldSnapshot<'_>,
@@ -99,7 +103,8 @@ impl Invariant for Join {
 
         self.newcomers.retain(|newcomer, Newcomer { synced, removed }| {
             // A sync needs links that deliver. `recovery` bounds the time to replace them.
-            let severed = truth.severed.filter(|at| *at >= self.starts[newcomer]);
+            let severed =
+                truth.faults.end(&[FaultKind::Severed]).filter(|at| *at >= self.starts[newcomer]);
             let start = severed.map_or(self.starts[newcomer], |at| at + truth.grace);
             if now < start {
                 *synced = None;

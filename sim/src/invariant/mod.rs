@@ -35,6 +35,7 @@ mod note_rate;
 mod notes;
 mod notifications;
 mod overdue;
+pub(crate) mod premises;
 mod provoked;
 pub(crate) mod recovery;
 mod ring_order;
@@ -50,12 +51,14 @@ mod valid_accusations;
 mod values_equal;
 mod whole_view;
 
+pub use self::premises::Premise;
+
 use crate::world::{
     Observation,
     snapshot::{MemberFacts, WorldSnapshot},
 };
 use core::time::Duration;
-use ifrit_core::{Mono, VALUES_MAX, internals::VALUES_CHANGE, view::View};
+use ifrit_core::{VALUES_MAX, internals::VALUES_CHANGE, view::View};
 
 /// Name of the violation reported when a healthy member fails to detect a crash.
 ///
@@ -82,38 +85,27 @@ pub trait Invariant: std::fmt::Debug {
     /// Called when the run ends.
     fn on_end(&mut self, _snapshot: &WorldSnapshot<'_>, _findings: &mut Findings) {}
 
-    /// Returns `false` if the run has ended without meeting the conditions of this invariant, or of
-    /// its final check.
-    fn was_exercised(&self, _snapshot: &WorldSnapshot<'_>) -> bool {
-        true
+    /// Returns what the invariant assumes. Its violations count only while all of that holds.
+    fn premises(&self) -> &'static [Premise] {
+        &[premises::STABLE_IDENTITIES]
     }
-}
 
-/// The protocol's invariants that hold whatever happens to certificates, the root and the members'
-/// ids.
-const WITH_ANY_IDENTITY: &[&str] = &["false-removal", "bounds", "spin"];
+    /// Returns what [`on_end`](Self::on_end) assumes in addition.
+    fn final_premises(&self) -> &'static [Premise] {
+        &[]
+    }
 
-/// Where the members' identities come from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Identities {
-    /// The simulator issues them.
-    Simulated,
-    /// The real CA issues them, and nothing changes them.
-    Enrolled,
-    /// The real CA issues them, and the scenario changes them.
-    Changing,
+    /// Returns what else the run would have needed, if it has ended without a check.
+    fn lacked(&self, _snapshot: &WorldSnapshot<'_>) -> Option<&'static str> {
+        None
+    }
 }
 
 /// Returns the invariants of a run. The real CA adds those about certificates, revocations and
-/// roles. Most of the protocol's invariants assume that these do not change.
-pub fn of(identities: Identities) -> Vec<(&'static str, Box<dyn Invariant>)> {
+/// roles.
+pub fn of(has_ca: bool) -> Vec<(&'static str, Box<dyn Invariant>)> {
     let mut invariants = all();
-    if identities == Identities::Changing {
-        invariants.retain(|(name, _)| WITH_ANY_IDENTITY.contains(name));
-    }
-    if identities != Identities::Simulated {
-        // This one verifies certificates against the simulator's own root.
-        invariants.retain(|(name, _)| *name != "certified");
+    if has_ca {
         invariants.extend(identity::all());
     }
     invariants
@@ -253,28 +245,6 @@ impl WorldSnapshot<'_> {
         Duration::from_secs((2 * cost).div_ceil(self.params.values_rate.into()))
     }
 
-    /// Returns `true` if all disturbances ended more than twice the detection bound ago and no
-    /// Byzantine member is still active. All correct members must then have the same records.
-    fn is_settled(&self) -> bool {
-        let is_active_attacker =
-            |fact: &MemberFacts| !fact.correct && fact.is_running() && fact.left.is_none();
-        let is_calm =
-            (0..self.world.len()).all(|member| !self.truth.is_disturbed(member, self.now()));
-
-        self.now() > self.truth.last_disturbance + self.bound() * 2
-            && is_calm
-            && !self.truth.is_slow(self.now())
-            && !self.truth.facts.iter().any(is_active_attacker)
-    }
-
-    /// Returns `true` if the run has neither faults nor packet loss.
-    fn is_fault_free(&self) -> bool {
-        // A fault that lasts from the start to the end has no time, but disturbs its members.
-        self.truth.last_disturbance == Mono::ORIGIN
-            && self.truth.facts.iter().all(|fact| fact.disturbed_until == Mono::ORIGIN)
-            && self.world.net.conditions.loss_ppm == 0
-    }
-
     /// Returns the members that match `predicate`, as a bitset like a row of the views.
     pub(crate) fn bits(&self, predicate: impl Fn(&MemberFacts) -> bool) -> Vec<u64> {
         let mut bits = vec![0; self.world.len().div_ceil(64)];
@@ -305,7 +275,7 @@ mod tests {
     fn invariants_can_inspect_core_and_full_stack_members() {
         for setup in [Setup::new(3, 1).rings(3), Setup::new(3, 1).rings(3).quic()] {
             let world = World::bootstrapped(setup);
-            let truth = GroundTruth::new(3, 3, Mono::ORIGIN, &world.params(), Mono::ORIGIN);
+            let truth = GroundTruth::new(3, 3, Mono::ORIGIN, &world.params());
             let (views, params) = (Views::full(3, world.now()), world.params());
             let snapshot =
                 WorldSnapshot { world: &world, truth: &truth, views: &views, params: &params };

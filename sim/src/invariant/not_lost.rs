@@ -5,8 +5,11 @@
 //! This assumes that, for as long as a dead link can go unnoticed, the two have been running and
 //! could [talk](crate::world::ConditionHistory::could_talk), and that no link was severed.
 
-use super::{Findings, Invariant, isolation::is_shed};
-use crate::world::{CallErrorKind, Observation, snapshot::WorldSnapshot};
+use super::{Findings, Invariant, Premise, isolation::is_shed, premises::PAIRS_CAN_TALK};
+use crate::world::{
+    CallErrorKind, Observation,
+    snapshot::{FaultKind, WorldSnapshot},
+};
 use ifrit_core::{Notification, SendError};
 
 #[derive(Debug, Default)]
@@ -16,6 +19,10 @@ pub(super) struct NotLost {
 }
 
 impl Invariant for NotLost {
+    fn premises(&self) -> &'static [Premise] {
+        PAIRS_CAN_TALK
+    }
+
     fn on_notice(
         &mut self,
         snapshot: &WorldSnapshot<'_>,
@@ -63,7 +70,7 @@ fn check(
 
     let is_covered = has_run(from)
         && has_run(to)
-        && truth.severed < Some(since)
+        && truth.faults.end(&[FaultKind::Severed]) < Some(since)
         && truth.history.could_talk(from, to, since);
     if is_covered {
         findings.pair(from, to, format!("a {what} from member {from} to member {to} was lost"));

@@ -6,7 +6,7 @@
 //! Runs in which a correct member has Byzantine predecessors on more rings than it may disable are
 //! skipped, because such a member may have to rebut indefinitely (R36).
 
-use super::{Findings, Invariant, ring_order::RingOrder};
+use super::{Findings, Invariant, Premise, premises::FAULT_FREE, ring_order::RingOrder};
 use crate::world::snapshot::WorldSnapshot;
 use ifrit_core::{
     Mono,
@@ -29,8 +29,12 @@ struct Generation {
 }
 
 impl Invariant for NoteRate {
-    fn was_exercised(&self, snapshot: &WorldSnapshot<'_>) -> bool {
-        snapshot.is_fault_free() && can_disable_byzantine_rings(snapshot)
+    fn final_premises(&self) -> &'static [Premise] {
+        FAULT_FREE
+    }
+
+    fn lacked(&self, snapshot: &WorldSnapshot<'_>) -> Option<&'static str> {
+        (!can_disable_byzantine_rings(snapshot)).then_some("attackers within the rings' tolerance")
     }
 
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
@@ -63,7 +67,7 @@ impl Invariant for NoteRate {
     }
 
     fn on_end(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
-        if !self.was_exercised(snapshot) {
+        if self.lacked(snapshot).is_some() {
             return;
         }
 

@@ -6,7 +6,9 @@
 //! acknowledgements. The check applies to undisturbed runs in which no correct member has more
 //! Byzantine direct predecessors than the tolerance.
 
-use super::{Findings, Invariant, note_rate::can_disable_byzantine_rings};
+use super::{
+    Findings, Invariant, Premise, note_rate::can_disable_byzantine_rings, premises::FAULT_FREE,
+};
 use crate::{wire::PROBE_LEN, world::snapshot::WorldSnapshot};
 use ifrit_core::{
     Mono,
@@ -41,11 +43,14 @@ struct Totals {
 }
 
 impl Invariant for Provoked {
-    fn was_exercised(&self, snapshot: &WorldSnapshot<'_>) -> bool {
-        snapshot.is_fault_free()
-            && snapshot.truth.facts.iter().any(|fact| !fact.correct)
-            && self.start.is_some()
-            && can_disable_byzantine_rings(snapshot)
+    fn final_premises(&self) -> &'static [Premise] {
+        FAULT_FREE
+    }
+
+    fn lacked(&self, snapshot: &WorldSnapshot<'_>) -> Option<&'static str> {
+        let has_attackers = snapshot.truth.facts.iter().any(|fact| !fact.correct);
+        (!has_attackers || !can_disable_byzantine_rings(snapshot))
+            .then_some("attackers within the rings' tolerance")
     }
 
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, _: &mut Findings) {
@@ -56,7 +61,7 @@ impl Invariant for Provoked {
 
     fn on_end(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         let Some((start, before)) = self.start else { return };
-        if !self.was_exercised(snapshot) {
+        if self.lacked(snapshot).is_some() {
             return;
         }
 

@@ -11,8 +11,16 @@
 //! The patience must be at most 2 s. Any packet loss, clock skew, or limit on CPU time or bandwidth
 //! counts as a fault, and so does a certificate that is about to expire.
 
-use super::{Findings, Invariant, lost::is_connected};
-use crate::world::{Publication, greetings::Greeting, snapshot::WorldSnapshot};
+use super::{
+    Findings, Invariant, Premise,
+    lost::is_connected,
+    premises::{NO_GRACE, STABLE_IDENTITIES},
+};
+use crate::world::{
+    Publication,
+    greetings::Greeting,
+    snapshot::{FaultKind, WorldSnapshot},
+};
 use core::time::Duration;
 use ifrit_core::{Mono, params::Preset};
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,6 +33,12 @@ pub(super) const MEMBERS_MAX: usize = 100;
 const PATIENCE_MAX: Duration = Duration::from_secs(2);
 /// Number of members whose values are compared per second, after all have been compared once.
 const READERS_PER_SECOND: usize = 4;
+
+const FAULTS: &[FaultKind] = {
+    use FaultKind::*;
+    &[Lifecycle, Pause, Change, Repair, Outage, Loss, LongRoundTrips, LimitedLink, Attacker, Expiry]
+};
+const PREMISES: &[Premise] = &[STABLE_IDENTITIES, Premise::after(FAULTS, NO_GRACE)];
 
 #[derive(Debug, Default)]
 pub(super) struct Recovery {
@@ -41,8 +55,17 @@ pub(super) struct Recovery {
 }
 
 impl Invariant for Recovery {
-    fn was_exercised(&self, _: &WorldSnapshot<'_>) -> bool {
-        self.checked.is_some()
+    fn premises(&self) -> &'static [Premise] {
+        PREMISES
+    }
+
+    fn lacked(&self, snapshot: &WorldSnapshot<'_>) -> Option<&'static str> {
+        let lacked = if has_bound(snapshot) {
+            "10 s without a fault"
+        } else {
+            "the preset `lan`, its patience, and at most 100 members"
+        };
+        self.checked.is_none().then_some(lacked)
     }
 
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
@@ -56,7 +79,8 @@ impl Invariant for Recovery {
 
         let failed = &snapshot.world.greetings.failed()[self.judged..];
         self.judged += failed.len();
-        let calm = calm_since(snapshot).filter(|_| has_bound(snapshot));
+        let calm =
+            snapshot.calm_since(FAULTS).filter(|_| has_bound(snapshot) && snapshot.meets(PREMISES));
 
         self.check_greetings(snapshot, calm, failed, findings);
         if let Some(calm) = calm.filter(|calm| snapshot.now() >= *calm + BOUND) {
@@ -168,15 +192,4 @@ fn has_bound(snapshot: &WorldSnapshot<'_>) -> bool {
     snapshot.world.spec().preset == Preset::Lan
         && snapshot.params.patience <= PATIENCE_MAX
         && snapshot.world.len() <= MEMBERS_MAX
-        && snapshot.truth.facts.iter().all(|fact| fact.correct)
-}
-
-/// Returns the time at which the last fault ended, unless one is in progress or about to begin.
-fn calm_since(snapshot: &WorldSnapshot<'_>) -> Option<Mono> {
-    let truth = snapshot.truth;
-    let soon = snapshot.world.wall() + snapshot.params.max_clock_skew;
-    let is_expiring = truth.facts.iter().any(|fact| fact.expires.is_some_and(|at| at <= soon));
-
-    let pauses = truth.facts.iter().map(|fact| fact.paused_until);
-    (!truth.has_fault && !is_expiring).then(|| pauses.fold(truth.last_fault, Mono::max))
 }

@@ -11,12 +11,17 @@
 //! This applies to up to 100 members. A link that is narrower than
 //! [the rule](crate::world::snapshot::settling::LinkRule::narrow) is a lasting stress.
 
-use super::{Findings, Invariant, lost::is_connected, recovery::MEMBERS_MAX};
+use super::{
+    Findings, Invariant, Premise,
+    lost::is_connected,
+    premises::{SETTLED, STABLE_IDENTITIES},
+    recovery::MEMBERS_MAX,
+};
 use crate::{
     wire::PROBE_LEN,
     world::{
         net::UDP_OVERHEAD,
-        snapshot::{MemberFacts, WorldSnapshot},
+        snapshot::{FaultKind, MemberFacts, WorldSnapshot},
     },
 };
 use core::time::Duration;
@@ -34,6 +39,8 @@ const WINDOW: Duration = Duration::from_secs(10);
 /// rounds cannot excuse their own traffic.
 const HEALING_GOSSIP_TIMES: u32 = 4;
 
+const PREMISES: &[Premise] = &[STABLE_IDENTITIES, SETTLED];
+
 #[derive(Debug, Default)]
 pub(super) struct Settles {
     /// The start of the current measurement, and the bytes that all members had sent by then.
@@ -48,8 +55,13 @@ pub(super) struct Settles {
 }
 
 impl Invariant for Settles {
-    fn was_exercised(&self, _: &WorldSnapshot<'_>) -> bool {
-        self.has_measured
+    fn premises(&self) -> &'static [Premise] {
+        PREMISES
+    }
+
+    fn lacked(&self, _: &WorldSnapshot<'_>) -> Option<&'static str> {
+        (!self.has_measured)
+            .then_some("a fault, and then time to settle, among at most 100 members")
     }
 
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
@@ -59,17 +71,19 @@ impl Invariant for Settles {
 
         // A workload's traffic is not the members' own, and its values may have to wait for their
         // budget.
-        let is_busy = |until: Mono| snapshot.now() < until + snapshot.values_delay_max();
-        if snapshot.truth.busy_until.is_some_and(is_busy) || has_costly_absence(snapshot) {
+        let faults = &snapshot.truth.faults;
+        let is_idle =
+            faults.is_over(&[FaultKind::Workload], snapshot.values_delay_max(), snapshot.now());
+        if !is_idle || has_costly_absence(snapshot) {
             self.window = None;
         }
 
-        let Some(stressed_until) = snapshot.truth.stressed_until else {
+        let Some(stressed_until) = faults.end(SETTLED.without) else {
             return self.measure_before(snapshot);
         };
 
         let after = snapshot.now().since(stressed_until);
-        if snapshot.truth.is_settling(snapshot.now()) {
+        if !snapshot.meets(PREMISES) {
             self.window = None;
             return;
         }

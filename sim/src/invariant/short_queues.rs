@@ -1,7 +1,7 @@
 //! The members' own transfers do not fill a link's queue: unless a fault is still settling, no
 //! queue holds more than [`QUEUE_MAX_ROUND_TRIPS`] for most of [`WINDOW`] seconds.
 
-use super::{Findings, Invariant};
+use super::{Findings, Invariant, Premise, premises::DRAINED};
 use crate::world::snapshot::WorldSnapshot;
 use std::collections::VecDeque;
 
@@ -20,9 +20,13 @@ pub(super) struct ShortQueues {
 }
 
 impl Invariant for ShortQueues {
+    fn premises(&self) -> &'static [Premise] {
+        &[DRAINED]
+    }
+
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         let now = snapshot.now();
-        if snapshot.truth.is_recovering(now) {
+        if !snapshot.meets(&[DRAINED]) {
             return self.samples.clear();
         }
 

@@ -5,7 +5,10 @@
 //! (R25). Crashes, separate pauses, loss and a single attacker must not cause that report.
 
 use super::{Findings, Invariant};
-use crate::world::{Observation, snapshot::WorldSnapshot};
+use crate::world::{
+    Observation,
+    snapshot::{FaultKind, WorldSnapshot},
+};
 use ifrit_core::{Mono, Notification};
 use std::collections::BTreeMap;
 
@@ -31,7 +34,11 @@ impl Invariant for Slow {
 
         if let Notification::Congested { .. } = notice
             && snapshot.truth.facts[observer].correct
-            && !snapshot.truth.explains_congestion(at)
+            && snapshot.truth.faults.is_over(
+                &[FaultKind::LateResponses],
+                snapshot.truth.delay_memory,
+                at,
+            )
         {
             let detail = format!("member {observer} reports congestion, which no fault explains");
             findings.violation(Some(observer), detail);

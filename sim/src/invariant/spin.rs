@@ -1,7 +1,7 @@
 //! An idle member does not repeatedly request an immediate wakeup, which would consume an entire
 //! CPU core.
 
-use super::{Findings, Invariant};
+use super::{Findings, Invariant, Premise};
 use crate::world::snapshot::WorldSnapshot;
 use std::collections::BTreeSet;
 
@@ -16,6 +16,10 @@ pub(super) struct Spin {
 }
 
 impl Invariant for Spin {
+    fn premises(&self) -> &'static [Premise] {
+        &[]
+    }
+
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         for member in 0..snapshot.world.len() {
             let wakeups = snapshot.world.idle_wakeups(member);

@@ -20,7 +20,11 @@
 //!   severed;
 //! - the record's subject is not revoked, and its certificate and note are not about to expire.
 
-use super::{Findings, Invariant, lost::are_unknown_to_each_other};
+use super::{
+    Findings, Invariant, Premise,
+    lost::are_unknown_to_each_other,
+    premises::{PAIRS_CAN_TALK, PROMPT_RECORDS},
+};
 use crate::world::snapshot::WorldSnapshot;
 use core::{cmp::Reverse, time::Duration};
 use ifrit_core::{
@@ -52,6 +56,10 @@ struct Sample {
 }
 
 impl Invariant for Spread {
+    fn premises(&self) -> &'static [Premise] {
+        PAIRS_CAN_TALK
+    }
+
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         self.check_due_samples(snapshot, findings);
         for source in snapshot.round_robin(1) {
@@ -200,7 +208,7 @@ fn steady_view<'a>(
 ) -> Option<View<'a>> {
     let truth = snapshot.truth;
     let is_steady = truth.is_awake(member, since) && truth.is_steady(member, since - truth.grace);
-    snapshot.view(member).filter(|_| is_steady && !truth.is_slow(since))
+    snapshot.view(member).filter(|_| is_steady && snapshot.breach(&PROMPT_RECORDS, since).is_none())
 }
 
 /// Returns `true` if `id` is no longer a member in `view`, or its certificate or lease is about to

@@ -9,9 +9,10 @@
 //! If the scenario limits CPU time, the bound grows with the slowdown (R25).
 
 use super::{
-    Findings, Invariant,
+    Findings, Invariant, Premise,
     lost::{are_unknown_to_each_other, is_lost},
     overdue::Overdue,
+    premises::PAIRS_CAN_TALK,
 };
 use crate::world::snapshot::{MemberFacts, WorldSnapshot};
 
@@ -21,6 +22,10 @@ pub(super) struct StaysListed {
 }
 
 impl Invariant for StaysListed {
+    fn premises(&self) -> &'static [Premise] {
+        PAIRS_CAN_TALK
+    }
+
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         let WorldSnapshot { world, truth, .. } = *snapshot;
         let bound = snapshot.bound() * truth.cpu_slowdown;

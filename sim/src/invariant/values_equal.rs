@@ -14,8 +14,9 @@
 //! detection bound before.
 
 use super::{
-    Findings, Invariant,
+    Findings, Invariant, Premise,
     lost::{Components, is_lost},
+    premises::CONVERGED,
     ring_order::RingOrder,
 };
 use crate::world::snapshot::WorldSnapshot;
@@ -36,8 +37,8 @@ pub(super) struct ValuesEqual {
 }
 
 impl ValuesEqual {
-    /// Returns `true` if the faults are over, and the last change has had time to spread.
-    fn has_settled(&self, snapshot: &WorldSnapshot<'_>) -> bool {
+    /// Returns `true` if the last change has had time to spread.
+    fn has_spread(&self, snapshot: &WorldSnapshot<'_>) -> bool {
         let is_spread = |owner: usize| {
             let Some(own) = snapshot.correct_view(owner) else { return true };
             let latest = own.values_number(&snapshot.world.id(owner));
@@ -50,7 +51,7 @@ impl ValuesEqual {
                 || signed_by(snapshot, owner) + snapshot.bound() < snapshot.now()
         };
 
-        snapshot.is_settled() && (0..snapshot.world.len()).all(is_spread)
+        (0..snapshot.world.len()).all(is_spread)
     }
 
     /// Records the latest set of `owner`, and checks that its sets reach every reader in time.
@@ -164,8 +165,13 @@ fn hops_to(snapshot: &WorldSnapshot<'_>, owner: usize, since: Mono) -> Vec<Optio
 }
 
 impl Invariant for ValuesEqual {
-    fn was_exercised(&self, snapshot: &WorldSnapshot<'_>) -> bool {
-        !self.signed.is_empty() && self.has_settled(snapshot)
+    fn final_premises(&self) -> &'static [Premise] {
+        CONVERGED
+    }
+
+    fn lacked(&self, snapshot: &WorldSnapshot<'_>) -> Option<&'static str> {
+        (self.signed.is_empty() || !self.has_spread(snapshot))
+            .then_some("a `publish` well before the end")
     }
 
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
@@ -181,7 +187,7 @@ impl Invariant for ValuesEqual {
     }
 
     fn on_end(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
-        if !self.has_settled(snapshot) {
+        if !self.has_spread(snapshot) {
             return;
         }
 

@@ -11,23 +11,14 @@
 use super::{Findings, Invariant, identity};
 use crate::world::{
     Observation,
-    snapshot::{MemberFacts, WorldSnapshot},
+    snapshot::{FaultKind, MemberFacts, WorldSnapshot},
 };
 use ifrit_core::{Mono, Notification};
 
 #[derive(Debug, Default)]
-pub(super) struct WholeView {
-    /// Last time at which the CA had a fault, in which it may have missed the veterans' check-ins.
-    ca_failed_at: Option<Mono>,
-}
+pub(super) struct WholeView;
 
 impl Invariant for WholeView {
-    fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, _: &mut Findings) {
-        if snapshot.world.ca().is_some_and(|ca| ca.has_fault()) {
-            self.ca_failed_at = Some(snapshot.now());
-        }
-    }
-
     fn on_notice(
         &mut self,
         snapshot: &WorldSnapshot<'_>,
@@ -67,8 +58,9 @@ impl WholeView {
         since: Mono,
     ) -> bool {
         let WorldSnapshot { world, truth, .. } = *snapshot;
+        // During an outage, the CA may have missed the veterans' check-ins.
         let has_ca = world.ca().is_some()
-            && self.ca_failed_at.is_none_or(|at| at + identity::BOUND < started);
+            && truth.faults.is_over(&[FaultKind::CaOutage], identity::BOUND, started);
 
         // A member may start a cluster if it has no seeds, or is one of them itself.
         let seeds = Vec::from_iter(

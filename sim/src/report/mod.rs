@@ -69,7 +69,7 @@ pub fn report_page(trace: &Trace) -> String {
         }
         section { (story(sentences, playback)) p { (words::views(trace)) } }
         (player::section(playback, &curves::charts(trace)))
-        section { h2 { "Violations" } (tables::violations(trace)) }
+        section { h2 { "Violations" } (tables::violations(trace)) @for line in words::unchecked(trace) { p.soft { (line) } } }
         section { h2 { "Statistics" } (tables::stats(trace)) }
         section { h2 { "Scenario" } (scenario(trace)) }
     };

@@ -13,7 +13,7 @@ const ROWS: usize = 40;
 pub(super) fn expectations(trace: &Trace) -> Html {
     html! {
         @if trace.expectations.is_empty() {
-            p.soft { "The scenario has no expectations. Invariants are checked in every run." }
+            p.soft { "The scenario has no expectations." }
         } @else {
             table {
                 caption { "Scenario expectations" }
@@ -47,7 +47,7 @@ pub(super) fn violations(trace: &Trace) -> Html {
     let Outcome { violations, excused, .. } = &trace.outcome;
     html! {
         @if violations.is_empty() {
-            p.calm { "None: all invariants and expectations hold." }
+            p.calm { "None: all that was checked holds." }
         } @else {
             (violation_table(violations, "violation", ", at most 20 of each kind"))
         }

@@ -332,10 +332,7 @@ fn stats(trace: &Trace) -> Vec<String> {
     let facts = calls.chain(facts.into_iter().flatten());
     let mut lines = Vec::from_iter(facts.map(|fact| indented(&fact, 0)));
 
-    if !outcome.not_exercised.is_empty() {
-        let names = outcome.not_exercised.join(", ");
-        lines.push(paint(DIM, indented(&format!("not exercised: {names}"), 0)));
-    }
+    lines.extend(words::unchecked(trace).iter().map(|line| paint(DIM, indented(line, 0))));
     lines.push(format!("{}  {}", paint(DIM, "rerun"), escaped(&words::command(trace))));
     lines
 }

@@ -3,7 +3,9 @@
 use super::rows::{Row, rows};
 use crate::{
     numbers,
-    run::{BroadcastStats, CallLatency, CallStats, CrashDetection, Operation, Violation},
+    run::{
+        BroadcastStats, CallLatency, CallStats, CrashDetection, Operation, Unchecked, Violation,
+    },
     trace::{Band, ExplainedFailure, Trace},
     world::CallErrorKind,
 };
@@ -43,9 +45,16 @@ pub(super) fn headline(trace: &Trace) -> String {
 
     let names = outcome.violations.iter().map(|violation| violation.invariant.as_str());
     let violated: BTreeSet<_> = names.filter(|name| !name.starts_with("expect.")).collect();
-    parts.push(match violated.len() {
+    let verdict = match violated.len() {
         0 => "invariants hold".to_owned(),
         count => format!("{} violated", numbers::plural(count, "invariant")),
+    };
+    let all = outcome.invariants.map(|all| format!(" of {all}")).unwrap_or_default();
+    let partial = outcome.unchecked.iter().filter(|it| it.is_partial).count();
+    parts.push(match (outcome.not_exercised.len(), partial) {
+        (0, 0) => verdict,
+        (count, 0) => format!("{verdict} ({count}{all} not checked)"),
+        (count, _) => format!("{verdict} ({count}{all} not checked, {partial} only in part)"),
     });
 
     let unmet = trace.expectations.iter().filter(|expectation| !expectation.holds).count();
@@ -63,6 +72,25 @@ pub(super) fn headline(trace: &Trace) -> String {
         parts.push("some view is wrong at the end".into());
     }
     parts.join("; ")
+}
+
+/// Lists the invariants that were not checked, with one line for each reason.
+pub(super) fn unchecked(trace: &Trace) -> Vec<String> {
+    let outcome = &trace.outcome;
+    if outcome.unchecked.is_empty() && !outcome.not_exercised.is_empty() {
+        return vec![format!("not checked: {}", outcome.not_exercised.join(", "))];
+    }
+
+    let mut by_reason = BTreeMap::<_, Vec<_>>::new();
+    for Unchecked { invariant, reason, is_partial } in &outcome.unchecked {
+        by_reason.entry((*is_partial, reason)).or_default().push(invariant.as_str());
+    }
+
+    let line = |((is_partial, reason), names): ((bool, &String), Vec<&str>)| {
+        let extent = if is_partial { "checked only in part" } else { "not checked" };
+        format!("{extent}: {} ({reason})", names.join(", "))
+    };
+    by_reason.into_iter().map(line).collect()
 }
 
 /// Returns the kinds of application traffic that the run has had, or should have had.

@@ -2,12 +2,12 @@
 //! and DNS outages. Disturbances may overlap.
 
 use crate::{
-    scenario::{Scenario, Site, ppm},
+    scenario::{Scenario, ppm},
     world::{
         Capacity, Cpu, World,
         net::{Impairment, Latency, PathEffect, PathFault},
         snapshot::{
-            GroundTruth, MemberConditions, MemberFacts, Period,
+            FaultKind, GroundTruth, MemberConditions, MemberFacts, Period, history,
             settling::{self, LinkRule},
         },
     },
@@ -18,6 +18,9 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
+
+/// Highest loss rate of a network that counts as healthy.
+const HEALTHY_LOSS_MAX: f64 = 0.05;
 
 #[derive(Clone, Debug)]
 pub(super) struct Disturbance {
@@ -52,6 +55,26 @@ pub(super) enum DisturbanceKind {
 }
 
 impl DisturbanceKind {
+    /// Returns the action of a scenario that causes it.
+    pub(super) fn action(&self) -> &'static str {
+        match self {
+            Self::Pause => "pause",
+            Self::Loss(_) => "loss",
+            Self::Delay(_) => "latency",
+            Self::Path(fault) => match fault.effect {
+                PathEffect::Cut => "cut",
+                PathEffect::Steady(Impairment { loss: 0.0, .. }) => "latency",
+                PathEffect::Steady(_) | PathEffect::Bursts { .. } => "loss",
+            },
+            Self::Skew(_) => "skew",
+            Self::Partition { .. } => "partition",
+            Self::Cpu(_) => "cpu",
+            Self::Bandwidth(_) => "bandwidth",
+            Self::DnsOutage(_) => "dns-outage",
+            Self::Expired => "certificate",
+        }
+    }
+
     /// Returns the effect of a steady loss or delay.
     fn impairment(&self) -> Option<Impairment> {
         match *self {
@@ -76,10 +99,6 @@ pub(super) struct Disturbances {
     max_clock_skew: u64,
     link_rule: Option<LinkRule>,
     params: Params,
-    /// Whether some site has a link that is too narrow for accuracy.
-    pub(super) has_narrow_site: bool,
-    /// Time within which the cluster must settle behind its sites' links, if it must.
-    pub(super) settling_time: Option<Duration>,
     active: BTreeMap<u64, Disturbance>,
     /// Number of disturbances begun so far, which is also the id of the latest.
     begun: u64,
@@ -129,24 +148,13 @@ struct Ended {
 impl Disturbances {
     pub(super) fn new(scenario: &Scenario, members: usize, params: &Params) -> Self {
         let cpu_share = if let Some(Cpu::Share(share)) = scenario.cpu { Some(share) } else { None };
-        let link_rule = LinkRule::wide(scenario.preset, params);
-        let is_met = |rule: &LinkRule| sites_meet(&scenario.site, members, rule);
-        let has_narrow_site = !scenario.site.is_empty() && !link_rule.as_ref().is_some_and(is_met);
-        let settling_time = if has_narrow_site {
-            LinkRule::narrow(scenario.preset, params).filter(is_met).map(|rule| rule.settling_time)
-        } else {
-            Some(settling::bound(params))
-        };
-
         Self {
             latency: scenario.links.latency,
             loss: scenario.links.loss,
             limits: HostLimits { cpu_share, bandwidth: scenario.links.bandwidth },
             max_clock_skew: params.max_clock_skew.as_millis() as u64,
-            link_rule,
+            link_rule: LinkRule::wide(scenario.preset, params),
             params: *params,
-            has_narrow_site,
-            settling_time,
             active: BTreeMap::new(),
             begun: 0,
             ended: vec![Ended { disturbance: Mono::ORIGIN, partition: Mono::ORIGIN }; members],
@@ -232,50 +240,72 @@ impl Disturbances {
         let now = world.now();
         world.net.conditions.set_path_faults(self.path_faults().collect(), now);
 
-        // With longer round trips, the gossip time may be too short for a probe and its response.
-        let latency = world.net.conditions.latency;
-        let is_long = latency.mean() * 2 > self.params.gossip_time / 2;
-        if is_long || !latency.delivers_within(self.params.gossip_time, network.loss) {
-            truth.slow_until = Mono::NEVER;
-        } else if truth.slow_until == Mono::NEVER {
-            truth.slow_until = world.now();
-        }
-
         // The history records the whole delay, including the links' own latency.
-        period.network.delay = latency.mean();
+        period.network.delay = world.net.conditions.latency.mean();
         self.mark_impaired(&period, truth, now);
-        truth.has_fault = self.has_fault();
-        truth.settling_time = self.settling_time.unwrap_or(truth.settling_time);
         truth.history.record(now, period);
     }
 
-    /// Returns `true` unless the only active disturbance is latency within the max round-trip time.
-    fn has_fault(&self) -> bool {
-        let is_delay = |disturbance: &Disturbance| {
-            disturbance.kind.impairment().is_some_and(|impairment| impairment.loss == 0.0)
+    /// Returns the kinds of fault that the network's conditions and the active disturbances amount
+    /// to, each with its cause.
+    pub(super) fn faults(&self, world: &World) -> Vec<(FaultKind, &'static str)> {
+        let mut faults = Vec::new();
+        let (mut of_loss, mut of_latency) = ("links.loss", "links.latency");
+
+        for Disturbance { kind, .. } in self.active.values() {
+            let fault = match (kind, kind.impairment()) {
+                (DisturbanceKind::Pause, _) => continue,
+                (DisturbanceKind::Bandwidth(rate), _) if self.is_wide(*rate) => {
+                    FaultKind::LimitedLink
+                }
+                (_, None) => FaultKind::Outage,
+                (_, Some(impairment)) => {
+                    *if impairment.loss > 0.0 { &mut of_loss } else { &mut of_latency } =
+                        kind.action();
+                    FaultKind::Impairment
+                }
+            };
+            faults.push((fault, kind.action()));
+        }
+
+        let loss = self.loss + self.impairments().map(|impairment| impairment.loss).sum::<f64>();
+        let network_loss = f64::from(world.net.conditions.loss_ppm) / 1e6;
+        let latency = world.net.conditions.latency;
+        let Params { gossip_time, max_round_trip, .. } = self.params;
+
+        let conditions = [
+            (FaultKind::Loss, of_loss, loss > 0.0),
+            (FaultKind::NetworkLoss, of_loss, network_loss > 0.0),
+            (FaultKind::HeavyLoss, of_loss, loss > settling::LOSS_MAX),
+            (FaultKind::Impairment, of_loss, self.loss > HEALTHY_LOSS_MAX),
+            (FaultKind::UnusableNetwork, of_loss, network_loss > history::LOSS_MAX),
+            (FaultKind::UnusableNetwork, of_latency, latency.mean() * 2 > max_round_trip),
+            (FaultKind::LongRoundTrips, of_latency, self.longest_round_trip() > max_round_trip),
+            // With longer round trips, the gossip time may be too short for a probe and its response.
+            (FaultKind::SlowNetwork, of_latency, latency.mean() * 2 > gossip_time / 2),
+            (FaultKind::SlowNetwork, of_loss, !latency.delivers_within(gossip_time, network_loss)),
+        ];
+        faults.extend(
+            conditions
+                .into_iter()
+                .filter(|(.., applies)| *applies)
+                .map(|(kind, cause, _)| (kind, cause)),
+        );
+
+        let is_own = |it: &&Disturbance| match it.kind {
+            DisturbanceKind::Skew(_) => !self.skewed.is_empty(),
+            DisturbanceKind::Path(_) => !self.impaired.is_empty(),
+            _ => it.members.as_ref().is_some_and(|members| !members.is_empty()),
         };
-        self.loss > 0.0
-            || !self.active.values().all(is_delay)
-            || self.longest_round_trip() > self.params.max_round_trip
+        let own = self.active.values().find(is_own);
+        faults.extend(own.map(|it| (FaultKind::DisturbedMember, it.kind.action())));
+        faults
     }
 
-    /// Returns `true` unless the network is one on which the cluster must settle.
-    pub(super) fn is_stressful(&self) -> bool {
-        let is_wide = |rate| {
-            let peers = self.ended.len() - 1;
-            self.link_rule.is_some_and(|rule| rule.admits(Capacity::of_host(rate), peers))
-        };
-        let is_tolerated = |kind: &DisturbanceKind| match kind {
-            DisturbanceKind::Bandwidth(rate) => is_wide(*rate),
-            kind => kind.impairment().is_some(),
-        };
-
-        let loss: f64 = self.impairments().map(|impairment| impairment.loss).sum();
-        self.settling_time.is_none()
-            || !self.limits.bandwidth.is_none_or(is_wide)
-            || !self.active.values().all(|disturbance| is_tolerated(&disturbance.kind))
-            || self.loss + loss > settling::LOSS_MAX
-            || self.longest_round_trip() > self.params.max_round_trip
+    /// Returns `true` if accuracy holds for a host with an uplink of this `rate`.
+    pub(super) fn is_wide(&self, rate: u64) -> bool {
+        let peers = self.ended.len() - 1;
+        self.link_rule.is_some_and(|rule| rule.admits(Capacity::of_host(rate), peers))
     }
 
     /// Returns an upper bound on any round trip, apart from queues and reordering.
@@ -482,20 +512,4 @@ impl Disturbances {
             }
         }
     }
-}
-
-/// Returns `true` if the links of all sites meet a rule in a cluster of `members`.
-fn sites_meet(sites: &[Site], members: usize, rule: &LinkRule) -> bool {
-    let is_admitted = |site: &Site| {
-        let pairs = site.ids().len() * members.saturating_sub(site.ids().len());
-        site.links().all(|(_, link)| rule.admits(link, pairs))
-    };
-
-    // A round trip passes the queues of at most two sites.
-    let queues = |site: &Site| site.links().map(|(_, link)| link.queue).sum::<Duration>();
-    let mut queues = Vec::from_iter(sites.iter().map(queues));
-    queues.sort_unstable();
-
-    sites.iter().all(is_admitted)
-        && queues.iter().rev().take(2).sum::<Duration>() <= rule.queues_max
 }

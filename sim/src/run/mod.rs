@@ -12,6 +12,7 @@
 mod active_period;
 mod broadcasts;
 mod calls;
+mod checks;
 mod disturbances;
 mod expectations;
 mod expected_views;
@@ -33,7 +34,7 @@ pub use expectations::{Expectation, NOT_EXERCISED};
 pub use expected_views::Expected;
 pub use outcome::{
     BroadcastStats, CallLatency, CallStats, ClusterSummary, CrashDetection, Detection, Outcome,
-    Rates, RecordCounts, TrafficStats, Transitions, Verdict, ViewSizes, Violation,
+    Rates, RecordCounts, TrafficStats, Transitions, Unchecked, Verdict, ViewSizes, Violation,
 };
 
 use crate::{

@@ -35,6 +35,12 @@ pub struct Outcome {
     /// The invariants whose conditions the run did not meet, for example because it ended too soon
     /// after a fault.
     pub not_exercised: Vec<String>,
+    /// The reason for each of those, and for each invariant that was checked only part of the time.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unchecked: Vec<Unchecked>,
+    /// Number of invariants that the run has, checked or not. A stored trace may not say.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub invariants: Option<usize>,
     /// The requests, streams and broadcasts of the scenario's `load` entries.
     pub calls: CallStats,
     /// The one-way messages of its `send` entries. A message succeeds when it is acknowledged.
@@ -83,7 +89,7 @@ pub struct Outcome {
     pub wall_s: f64,
     /// Peak resident set size of the process.
     pub peak_rss_bytes: Option<u64>,
-    /// Hash of everything except the settings, CPU time, wall-clock time and memory. Identical runs
+    /// Hash of everything except the settings, `unchecked`, `invariants`, CPU time, wall-clock time and memory. Identical runs
     /// have the same digest.
     pub digest: String,
 }
@@ -142,6 +148,18 @@ impl Violation {
         let Finding { member, observer, detail } = finding;
         Self { invariant: check.into(), at_s: round(at.as_secs_f64()), member, observer, detail }
     }
+}
+
+/// An invariant that a run has not checked.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Unchecked {
+    /// Name of the invariant.
+    pub invariant: String,
+    /// The fault that is responsible, or what the run lacks.
+    pub reason: String,
+    /// Whether it was checked before or after that fault.
+    pub is_partial: bool,
 }
 
 /// What became of the applications' calls or messages, as their senders saw it.
@@ -325,6 +343,8 @@ impl Outcome {
         bare.cpu_us_per_member_per_s = None;
         bare.wall_s = 0.0;
         bare.settings.clear();
+        bare.unchecked.clear();
+        bare.invariants = None;
         bare.peak_rss_bytes = None;
 
         let hash =

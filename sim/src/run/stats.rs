@@ -337,13 +337,8 @@ mod tests {
     #[test]
     fn detection_time_starts_at_later_of_crash_and_join() {
         let at = |seconds| Mono::ORIGIN + Duration::from_secs(seconds);
-        let mut truth = GroundTruth::new(
-            3,
-            3,
-            at(0),
-            &World::converged(crate::Setup::new(3, 1)).params(),
-            at(0),
-        );
+        let mut truth =
+            GroundTruth::new(3, 3, at(0), &World::converged(crate::Setup::new(3, 1)).params());
         let (views, mut stats) = (Views::full(3, at(0)), Stats::new(3));
         stats.on_join(0, at(1));
         truth.facts[2].crashed = Some(at(10));

@@ -38,7 +38,6 @@ pub use setting::Setting;
 pub use shrink::{Failures, ShrinkResult, shrink};
 pub use site::{Site, SiteLink};
 
-use crate::invariant::Identities;
 use crate::world::{Setup, World, cpu::Cpu, net::Latency, pki::Crypto, quic::Stack};
 use core::time::Duration;
 use ifrit_core::{
@@ -455,57 +454,12 @@ impl Scenario {
         params::ClusterParams::new(ClusterId([0; 32]), &self.cluster_spec())
     }
 
-    /// Returns `true` if hosts and network are healthy throughout, apart from at most 5 % of packet
-    /// loss. Members may still start and stop.
-    pub(crate) fn is_healthy(&self) -> bool {
-        let is_limited =
-            self.cpu.is_some() || self.has_limited_links() || self.links.inbound_limit.is_some();
-        let is_tolerated = |action: &ScenarioAction| {
-            action.is_lifecycle() || matches!(action, ScenarioAction::Pause { .. })
-        };
-        let has_fault = self.at.iter().any(|at| at.action.is_fault() && !is_tolerated(&at.action));
-        !is_limited && !has_fault && self.adversary.is_empty() && self.links.loss <= 0.05
-    }
-
     /// Returns `true` if a lease or a certificate may end during the run, at least on some clock.
     pub(crate) fn may_forget(&self, params: &params::Params) -> bool {
         let ends_validity = |at: &At| {
             matches!(at.action, ScenarioAction::Skew { .. } | ScenarioAction::Certificate { .. })
         };
-        self.until >= params.lease / 2
-            || self.changes_identities()
-            || self.at.iter().any(ends_validity)
-    }
-
-    /// Returns `true` if the rate of some link is limited throughout the run.
-    pub(crate) fn has_limited_links(&self) -> bool {
-        self.links.bandwidth.is_some() || !self.site.is_empty()
-    }
-
-    /// Returns `true` if the run has the real CA, and a certificate may end, or the CA, a disk or a
-    /// clock fail.
-    pub(crate) fn changes_identities(&self) -> bool {
-        let Some(ca) = &self.ca else { return false };
-        let affects_identities = |action: &ScenarioAction| {
-            matches!(
-                action,
-                ScenarioAction::Ca(_)
-                    | ScenarioAction::Disk(_)
-                    | ScenarioAction::Sleep(_)
-                    | ScenarioAction::Skew { .. }
-                    | ScenarioAction::Revoke { .. }
-                    | ScenarioAction::Erase(_)
-            )
-        };
-        *ca != CaTable::default() || self.at.iter().any(|at| affects_identities(&at.action))
-    }
-
-    pub(crate) fn identities(&self) -> Identities {
-        match self.ca {
-            None => Identities::Simulated,
-            Some(_) if self.changes_identities() => Identities::Changing,
-            Some(_) => Identities::Enrolled,
-        }
+        self.until >= params.lease / 2 || self.at.iter().any(ends_validity)
     }
 
     /// Returns the world setup for a run in which `newcomers` members join later.
@@ -545,7 +499,8 @@ impl Scenario {
 
         // Members on QUIC are still dialling when their views converge. On a narrow link, that
         // would be a load that the scenario has not asked for.
-        if self.start == Start::Converged && self.has_limited_links() {
+        let is_limited = self.links.bandwidth.is_some() || !self.site.is_empty();
+        if self.start == Start::Converged && is_limited {
             world.run_until_condition(world.params().ping_interval(), World::all_linked);
         }
 

@@ -605,7 +605,7 @@ impl Validator<'_> {
     }
 
     fn invariants(&self, key: &str, names: &[String]) -> Result<(), Error> {
-        let invariants = invariant::of(self.scenario.identities());
+        let invariants = invariant::of(self.scenario.ca.is_some());
         let known: Vec<_> =
             invariants.iter().map(|(name, _)| *name).chain([invariant::UNDETECTED]).collect();
         match names.iter().position(|name| !known.contains(&name.as_str())) {

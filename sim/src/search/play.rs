@@ -10,7 +10,7 @@ use super::{
 use crate::{
     run::{Listener, Options, Runner},
     scenario::{Scenario, ScenarioAction},
-    world::{Observation, World, WorldSnapshot},
+    world::{FaultKind, Observation, World, WorldSnapshot},
 };
 use core::{cell::RefCell, fmt, time::Duration};
 use ifrit_core::{MemberId, Mono, Notification, records::Accusation, view::State};
@@ -221,7 +221,9 @@ impl<'a> Playout<'a> {
     fn disturbed(&self) -> Mono {
         let truth = self.runner.snapshot().truth;
         let publications = truth.facts.iter().filter_map(|fact| Some(fact.published?.at));
-        publications.fold(truth.last_fault, Mono::max)
+        let faults =
+            [FaultKind::Lifecycle, FaultKind::Change, FaultKind::Repair, FaultKind::AttackerCrash];
+        publications.chain(truth.faults.end(&faults)).fold(truth.origin, Mono::max)
     }
 
     /// Returns `true` while a step has not had its chance, or the attack on accuracy makes

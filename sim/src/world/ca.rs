@@ -267,12 +267,17 @@ impl SimulatedCa {
         &self.setup
     }
 
-    /// Returns `true` if the CA is stopped, cut off from anybody, or has a wrong clock or a full
-    /// disk.
-    pub(crate) fn has_fault(&self) -> bool {
+    /// Returns the action of a scenario that keeps the CA from working, if any.
+    pub(crate) fn outage(&self) -> Option<&'static str> {
         let route = lock(&self.shared.ca);
-        let is_impaired = route.ahead_ms != 0 || !route.cut.is_empty() || route.loses_responses;
-        is_impaired || !self.is_running() || self.disk.is_filled()
+        let outages = [
+            ("ca.skew", route.ahead_ms != 0),
+            ("ca.stop", !self.is_running()),
+            ("ca.cut", !route.cut.is_empty()),
+            ("ca.lose-responses", route.loses_responses),
+            ("ca.fill-disk", self.disk.is_filled()),
+        ];
+        outages.into_iter().find_map(|(action, applies)| applies.then_some(action))
     }
 
     /// Does what the real server does every second, but only before something could tell the

@@ -78,8 +78,8 @@ pub use self::{
         tls::{TlsRng, provider},
     },
     snapshot::{
-        ConditionHistory, Excuse, FailedStart, GroundTruth, MemberFacts, Publication, RemovalKind,
-        Views, WorldSnapshot,
+        ConditionHistory, Excuse, FailedStart, FaultKind, GroundTruth, MemberFacts, Publication,
+        RemovalKind, Views, WorldSnapshot,
     },
     state_machine::{ProcessInit, Spawn, StateMachine, spawn_member},
 };

@@ -422,8 +422,6 @@ impl Runner<'_> {
     fn sever(&mut self, member: usize, now: Mono) -> bool {
         let RunState { world, truth, .. } = &mut self.state;
         world.sever(member);
-        truth.severed = Some(now);
-        truth.slow_until = truth.slow_until.max(now + Duration::from_nanos(1));
         if !world.has_packets() {
             truth.history.record_cut(member, now + truth.grace);
         }

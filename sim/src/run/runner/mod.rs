@@ -2,15 +2,16 @@
 
 mod actions;
 mod churn;
+mod faults;
 mod operator;
 mod paths;
-mod stress;
 
-use self::{churn::Cycle, operator::Operator};
+use self::{churn::Cycle, faults::Sites, operator::Operator};
 use super::{
-    CallCounter, ClusterSummary, Completion, Operation, Options, Outcome, Verdict, ViewSizes,
-    Violation,
+    CallCounter, ClusterSummary, Completion, Operation, Options, Outcome, Unchecked, Verdict,
+    ViewSizes, Violation,
     active_period::ActivePeriod,
+    checks::{self, Checks, Occasion},
     disturbances::{Disturbance, DisturbanceKind, Disturbances},
     expectations::{Extra, evaluate},
     expected_views::Expected,
@@ -26,7 +27,7 @@ use super::{
 };
 use crate::{
     adversary::{self, StrategyInput},
-    invariant::{self, Finding, Findings, Invariant, UNDETECTED},
+    invariant::{Finding, UNDETECTED, premises::STABLE_IDENTITIES},
     numbers,
     rng::{CounterRng, Decision},
     scenario::{
@@ -36,15 +37,13 @@ use crate::{
     world::{
         Observation, World,
         queue::Queue,
-        snapshot::{GroundTruth, Views, WorldSnapshot},
+        snapshot::{FaultKind, GroundTruth, Views, WorldSnapshot},
     },
 };
 use core::time::Duration;
 use ifrit_core::{Mono, Notification, params::Params};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Maximum number of violations recorded per invariant.
-const VIOLATIONS_MAX: usize = 20;
 /// Interval at which invariants inspect the whole world.
 const SECOND: Duration = Duration::from_secs(1);
 /// Offset added to a timeline entry's index to key its random decisions. Lower keys belong to
@@ -71,14 +70,6 @@ impl RunState {
             params: &self.params,
         }
     }
-}
-
-#[derive(Debug)]
-struct ActiveInvariant {
-    name: &'static str,
-    invariant: Box<dyn Invariant>,
-    /// Number of violations recorded so far.
-    kept: usize,
 }
 
 #[derive(Debug)]
@@ -113,9 +104,8 @@ pub(crate) struct Runner<'a> {
     disturbances: Disturbances,
     expected: Expected,
     stats: Stats,
-    invariants: Vec<ActiveInvariant>,
-    violations: Vec<Violation>,
-    excused: Vec<Violation>,
+    checks: Checks,
+    sites: Sites,
     witnesses: Witnesses<'a>,
     /// What the members had sent and signed before the run.
     usage_before: Usage,
@@ -130,7 +120,7 @@ pub(crate) struct Runner<'a> {
     /// Whether the CA has rotated its root.
     is_rotated: bool,
     /// Each running member's latest pause that could delay a response.
-    stalls: BTreeMap<usize, stress::Stall>,
+    stalls: BTreeMap<usize, faults::Stall>,
     /// Number of values published so far, which makes each a new one.
     publications: u64,
     events_before: u64,
@@ -147,9 +137,8 @@ impl<'a> Runner<'a> {
         let newcomers = Timeline::new(scenario, CounterRng::new(seed)).newcomers();
         let world = scenario.world(seed, newcomers)?;
 
-        let active = |(name, invariant)| ActiveInvariant { name, invariant, kept: 0 };
-        let invariants = invariant::of(scenario.identities()).into_iter().map(active).collect();
-        Ok(Self { meter, invariants, ..Self::unchecked(scenario, seed, world, options)? })
+        let checks = Checks::new(scenario.ca.is_some());
+        Ok(Self { meter, checks, ..Self::unchecked(scenario, seed, world, options)? })
     }
 
     /// Creates a runner that checks no invariants. `world` must be the scenario's for that seed.
@@ -165,10 +154,9 @@ impl<'a> Runner<'a> {
         let origin = world.now();
         let params = world.params();
 
-        let calm = timeline.last_disturbance();
-        let calm = if calm.is_zero() { Mono::ORIGIN } else { origin + calm };
-        let mut truth = GroundTruth::new(members, scenario.members, origin, &params, calm);
-        truth.is_healthy = scenario.is_healthy();
+        let mut truth = GroundTruth::new(members, scenario.members, origin, &params);
+        let (sites, settling_time) = Sites::of(scenario, members, &params);
+        truth.settling_time = settling_time.unwrap_or(truth.settling_time);
         truth.may_forget = scenario.may_forget(&params);
 
         let mut runner = Self {
@@ -187,9 +175,8 @@ impl<'a> Runner<'a> {
             disturbances: Disturbances::new(scenario, members, &params),
             expected: Expected::new(members),
             stats: Stats::new(members),
-            invariants: Vec::new(),
-            violations: Vec::new(),
-            excused: Vec::new(),
+            checks: Checks::default(),
+            sites,
             witnesses: Witnesses::new(&scenario.expect, origin),
             usage_before: Usage::total(&world),
             next_newcomer: scenario.members,
@@ -216,8 +203,11 @@ impl<'a> Runner<'a> {
                 state.adopt_view(member);
                 state.truth.facts[member].joined = Some(Mono::ORIGIN);
             }
+        } else {
+            self.log(FaultKind::Bootstrap, "start", Duration::ZERO);
         }
 
+        let state = &mut self.state;
         for member in 0..self.scenario.members {
             state.views.set(member, member, true, self.origin);
             self.stats.on_start(member, &state.views, self.origin);
@@ -341,10 +331,7 @@ impl<'a> Runner<'a> {
 
     /// Records an action that has had an effect, with the members of each of its selectors.
     fn announce(&mut self, action: &ScenarioAction, groups: &[Vec<usize>]) {
-        if action.is_fault() {
-            self.state.truth.last_fault = self.state.world.now();
-        }
-        self.record_action(action, groups);
+        self.log_action(action, groups);
         self.options.tell(|listener| listener.on_action(&self.state.snapshot(), action, groups));
     }
 
@@ -352,7 +339,12 @@ impl<'a> Runner<'a> {
     fn take_crashed_adversaries(&mut self) {
         for (at, member) in self.state.world.take_crashed_adversaries() {
             self.crash(member, at);
-            self.announce(&ScenarioAction::Crash(Selector::Ids(vec![member])), &[vec![member]]);
+            self.log(FaultKind::AttackerCrash, "adversary", Duration::ZERO);
+
+            let (crash, groups) =
+                (ScenarioAction::Crash(Selector::Ids(vec![member])), [vec![member]]);
+            self.options
+                .tell(|listener| listener.on_action(&self.state.snapshot(), &crash, &groups));
             self.refresh();
         }
     }
@@ -366,9 +358,7 @@ impl<'a> Runner<'a> {
 
         for observed in self.state.world.take_observations() {
             self.record(&observed);
-            self.check_invariants(|invariant, snapshot, findings| {
-                invariant.on_notice(snapshot, &observed, findings)
-            });
+            self.check(Occasion::Notice(&observed));
             self.options.tell(|listener| listener.on_notice(&self.state.snapshot(), &observed));
             self.report_witnesses();
 
@@ -531,7 +521,7 @@ impl<'a> Runner<'a> {
         self.supervise();
         self.messages.resume_all(&mut self.state.world);
         self.take_crashed_adversaries();
-        self.record_stress();
+        self.log_faults();
         self.record_saturation();
 
         let RunState { world, truth, .. } = &mut self.state;
@@ -541,37 +531,14 @@ impl<'a> Runner<'a> {
             .filter_map(|member| Some(world.running_member(member)?.view().params().slowdown))
             .fold(truth.cpu_slowdown, u32::max);
 
-        self.check_invariants(|invariant, snapshot, findings| {
-            invariant.on_second(snapshot, findings)
-        });
+        self.check(Occasion::Second);
         self.options.tell(|listener| listener.on_second(&self.state.snapshot(), &self.expected));
         self.report_witnesses();
     }
 
-    /// Runs `check` on every invariant and records the findings, up to the limit.
-    fn check_invariants(
-        &mut self,
-        mut check: impl FnMut(&mut dyn Invariant, &WorldSnapshot<'_>, &mut Findings),
-    ) {
-        let snapshot = self.state.snapshot();
-        let at = snapshot.now().since(self.origin);
-
-        for active in &mut self.invariants {
-            let mut findings = Findings::default();
-            check(&mut *active.invariant, &snapshot, &mut findings);
-
-            let name = active.name;
-            let violation = |finding| Violation::new(name, at, finding);
-
-            let kept = findings.violations.len().min(VIOLATIONS_MAX - active.kept);
-            active.kept += kept;
-            for violation in findings.violations.into_iter().take(kept).map(violation) {
-                self.witnesses.on_violation(&violation);
-                self.violations.push(violation);
-            }
-
-            let capacity = VIOLATIONS_MAX - self.excused.len();
-            self.excused.extend(findings.excused.into_iter().take(capacity).map(violation));
+    fn check(&mut self, occasion: Occasion<'_>) {
+        for violation in self.checks.run(&self.state.snapshot(), occasion) {
+            self.witnesses.on_violation(violation);
         }
     }
 
@@ -579,8 +546,8 @@ impl<'a> Runner<'a> {
         let now = self.state.world.now();
         match scheduled {
             Scheduled::End(number) => {
-                if self.disturbances.end(number, now).is_some() {
-                    self.state.truth.last_fault = now;
+                if let Some(ended) = self.disturbances.end(number, now) {
+                    self.log(FaultKind::Repair, ended.kind.action(), Duration::ZERO);
                 }
                 self.messages.resume_all(&mut self.state.world);
             }
@@ -609,15 +576,12 @@ impl<'a> Runner<'a> {
 
     /// Updates the disturbances, the ground truth and the expected views after a change.
     fn refresh(&mut self) {
-        let has_lasting_fault = self.has_lasting_fault() || self.scenario.has_limited_links();
         let RunState { world, truth, .. } = &mut self.state;
         self.disturbances.apply(world, truth);
-        truth.has_fault |= has_lasting_fault;
         truth.spread_lists();
 
-        self.record_stress();
+        self.log_faults();
         self.refresh_views();
-        self.restart_calm();
         self.report_witnesses();
     }
 
@@ -633,16 +597,17 @@ impl<'a> Runner<'a> {
     }
 
     /// Records a violation for each crash that some healthy member did not detect in time.
-    fn check_detection(&mut self) {
-        let now = self.state.world.now();
-        let changes_identities = self.scenario.changes_identities();
-        for crash in self.stats.end(&self.state.truth, &self.state.params, now) {
-            // Like most invariants of the protocol, this assumes valid certificates and a fixed
-            // root.
-            if changes_identities {
-                continue;
-            }
+    /// Returns the reason instead if that cannot be judged.
+    fn check_detection(&mut self) -> Option<Unchecked> {
+        let snapshot = self.state.snapshot();
+        let now = snapshot.now();
+        let undetected = self.stats.end(snapshot.truth, snapshot.params, now);
+        if let Some(fault) = snapshot.breach(&STABLE_IDENTITIES, now) {
+            let reason = checks::blame(&snapshot, fault);
+            return Some(Unchecked { invariant: UNDETECTED.into(), reason, is_partial: false });
+        }
 
+        for crash in undetected {
             let member = crash.member;
             let observers = numbers::member_list(&crash.observers);
             let ago = numbers::seconds(now.since(crash.at).as_secs_f64());
@@ -653,8 +618,9 @@ impl<'a> Runner<'a> {
             let finding = Finding::pair(crash.observers[0], member, detail);
             let violation = Violation::new(UNDETECTED, now.since(self.origin), finding);
             self.witnesses.on_violation(&violation);
-            self.violations.push(violation);
+            self.checks.violations.push(violation);
         }
+        None
     }
 
     /// Finds the witnesses of what is wrong or pending at the end of the run.
@@ -674,14 +640,11 @@ impl<'a> Runner<'a> {
 
     fn finish(mut self) -> Outcome {
         self.every_second();
-        self.check_invariants(|invariant, snapshot, findings| invariant.on_end(snapshot, findings));
-        let not_exercised = self
-            .invariants
-            .iter()
-            .filter(|active| !active.invariant.was_exercised(&self.state.snapshot()))
-            .map(|active| active.name.to_owned())
-            .collect();
-        self.check_detection();
+        self.check(Occasion::End);
+        let mut unchecked = self.checks.unchecked(&self.state.snapshot());
+        unchecked.extend(self.check_detection());
+        let not_exercised =
+            unchecked.iter().filter(|it| !it.is_partial).map(|it| it.invariant.clone()).collect();
 
         let usage = Usage::since(&self.usage_before, &self.state.snapshot());
         self.find_final_witnesses(&usage);
@@ -692,7 +655,7 @@ impl<'a> Runner<'a> {
         let records = world.records_bytes();
         let virtual_s = self.scenario.until.as_secs_f64() * self.scenario.members as f64;
         let converged_at = self.expected.converged_at();
-        let calm = truth.last_disturbance.max(self.origin);
+        let calm = self.timeline.last_disturbance();
 
         let outcome = Outcome {
             format: 1,
@@ -712,16 +675,20 @@ impl<'a> Runner<'a> {
                 stack: self.scenario.stack,
             },
             verdict: Verdict::Pass,
-            violations: core::mem::take(&mut self.violations),
-            excused: core::mem::take(&mut self.excused),
+            violations: core::mem::take(&mut self.checks.violations),
+            excused: core::mem::take(&mut self.checks.excused),
             not_exercised,
+            unchecked,
+            // `undetected` is one of them.
+            invariants: Some(self.checks.len() + 1),
             calls: self.call_counter.stats(world.loads.calls_made),
             messages: self.message_counter.stats(self.messages.totals.requested),
             messages_delivered: self.messages.totals.delivered,
             broadcasts: super::BroadcastStats::of(&self.state.snapshot()),
             view: view_sizes(truth, views, &self.expected),
             converged_at_s: converged_at.map(seconds),
-            converged_after_s: converged_at.map(|at| round(at.since(calm).as_secs_f64())),
+            converged_after_s: converged_at
+                .map(|at| round(at.since(self.origin + calm).as_secs_f64())),
             removals: self.stats.removals(),
             false_removals: self.stats.false_removals(),
             excused_removals: self.stats.excused_removals(),
@@ -746,7 +713,7 @@ impl<'a> Runner<'a> {
 
         let extra = Extra {
             until: self.scenario.until,
-            calm: truth.last_disturbance.since(self.origin),
+            calm,
             messages: self.messages.totals,
             unnoticed: self.stats.unnoticed(truth, now).map(|delay| delay.waited),
             unnoticed_at_restart: self.stats.unnoticed_at_restart(),

@@ -3,11 +3,12 @@
 
 use super::Runner;
 use crate::{
+    invariant::identity,
     rng::{Decision, below},
     run::timeline::Occurrence,
-    scenario::{CaAction, DiskAction, Error, Selector},
+    scenario::{At, CaAction, CaTable, DiskAction, Error, ScenarioAction, Selector},
     world::{
-        AdmissionMethod, SimulatedCa,
+        AdmissionMethod, FaultKind, SimulatedCa,
         client::Backup,
         snapshot::ledger::{Entry, Ledger, Role},
     },
@@ -63,8 +64,7 @@ impl Runner<'_> {
         members[..self.scenario.members].iter_mut().for_each(|entry| entry.is_wanted = true);
 
         let patience_ms = Some(self.ca().root().params.patience_ms);
-        let calm_since = Some(self.origin);
-        *self.ledger() = Ledger { members, patience_ms, calm_since, refusals: Vec::new() };
+        *self.ledger() = Ledger { members, patience_ms, refusals: Vec::new() };
         self.follow_processes();
     }
 
@@ -147,20 +147,29 @@ impl Runner<'_> {
         self.follow_processes();
     }
 
-    /// Records that something has happened, or that a fault has ended.
-    pub(super) fn restart_calm(&mut self) {
-        let Some(ca) = self.state.world.ca() else { return };
-        let has_fault = ca.has_fault()
-            || self.state.world.clients.has_full_disk()
-            || self.state.truth.has_fault;
+    /// Returns the faults of the real CA and its members' disks that are in progress.
+    pub(super) fn identity_faults(&self) -> Vec<(FaultKind, &'static str)> {
+        let world = &self.state.world;
+        let Some(ca) = world.ca() else { return Vec::new() };
 
-        let now = self.state.world.now();
-        let since = match self.state.truth.ledger.calm_since {
-            // A restored CA waits again after each start.
-            None if self.operator.has_restored => now + RESTORE_WAIT,
-            since => since.unwrap_or(now).max(now),
+        let full_disk = world.clients.has_full_disk().then_some("disk.fill");
+        let outage = ca.outage().or(full_disk).map(|cause| (FaultKind::CaOutage, cause));
+
+        let affects_identities = |at: &At| {
+            use ScenarioAction::*;
+            matches!(at.action, Ca(_) | Disk(_) | Sleep(_) | Skew { .. } | Revoke { .. } | Erase(_))
         };
-        self.ledger().calm_since = (!has_fault).then_some(since);
+        let may_change = self.scenario.ca != Some(CaTable::default())
+            || self.scenario.at.iter().any(affects_identities);
+        outage.into_iter().chain(may_change.then_some((FaultKind::Identity, "ca"))).collect()
+    }
+
+    /// Starts the CA. After a restore, each start waits for the members.
+    fn start_ca(&mut self) -> bool {
+        if self.operator.has_restored {
+            self.log(FaultKind::CaOutage, "ca.restore", RESTORE_WAIT);
+        }
+        self.attempt(SimulatedCa::start).is_some()
     }
 
     /// Runs a command. If the CA's disk is full, the operator makes room and repeats it.
@@ -190,7 +199,8 @@ impl Runner<'_> {
                 | Reason::Authority(_)
         );
         if !is_operators_fault {
-            let calm = self.state.truth.ledger.calm(self.state.world.now());
+            let since = self.snapshot().calm_since(identity::FAULTS);
+            let calm = since.map_or(Duration::ZERO, |since| self.state.world.now().since(since));
             self.ledger().refusals.push((calm, error.to_string()));
         }
         self.operator.failure = Some(format!("the CA refuses: {error}"));
@@ -242,7 +252,7 @@ impl Runner<'_> {
             }
             CaAction::Start => {
                 self.operator.failure = Some("the CA is running".into());
-                !was_running && self.attempt(SimulatedCa::start).is_some()
+                !was_running && self.start_ca()
             }
             CaAction::Backup => self.back_up_ca(),
             CaAction::Restore => self.restore_ca(),
@@ -329,8 +339,7 @@ impl Runner<'_> {
         }
         self.ca().crash();
         self.state.world.sleep(span);
-        self.ledger().calm_since = None;
-        self.attempt(SimulatedCa::start);
+        self.start_ca();
 
         // An invite lasts only an hour.
         self.excuse(|entry| entry.expires.is_none());
@@ -456,8 +465,7 @@ impl Runner<'_> {
         let was_running = self.ca().is_running();
         let Some(backup) = self.attempt(SimulatedCa::backup) else { return false };
         if was_running {
-            self.attempt(SimulatedCa::start);
-            self.ledger().calm_since = None;
+            self.start_ca();
         }
 
         self.operator.backup = Some(backup);
@@ -480,7 +488,6 @@ impl Runner<'_> {
         // Only revocations and withdrawals are certain to return, and invites not at all.
         let is_patience_lost = !self.operator.is_patience_in_backup;
         let ledger = self.ledger();
-        ledger.calm_since = None;
         ledger.patience_ms.take_if(|_| is_patience_lost);
         for role in ledger.members.iter_mut().flat_map(|entry| entry.roles.values_mut()) {
             role.is_held.take_if(|is_held| *is_held && !role.is_in_backup);
@@ -494,7 +501,7 @@ impl Runner<'_> {
         }
 
         self.repeat_lost_commands(true);
-        self.attempt(SimulatedCa::start).is_some()
+        self.start_ca()
     }
 
     /// Repeats the revocations and withdrawals that a restored CA lacks. If it `relies_on_members`,

@@ -86,9 +86,7 @@ fn with_expectations(mut text: String) -> String {
         text += "\n[expect]\n";
     }
 
-    // The real CA's certificates may expire at times that the conditions of accuracy know nothing
-    // of.
-    if meets_gossip_time(&scenario) && !scenario.changes_identities() {
+    if meets_gossip_time(&scenario) {
         text += "false_removals = 0\n";
     }
 

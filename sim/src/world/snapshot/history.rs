@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::{fmt, sync::Arc};
 
 /// Greatest loss rate in each direction for which the guarantees hold, with a margin for rounding.
-const LOSS_MAX: f64 = 0.2 + 1e-9;
+pub(crate) const LOSS_MAX: f64 = 0.2 + 1e-9;
 
 /// An assumption of the accuracy guarantee that did not hold between an observer and a member. It
 /// excuses the observer for reporting that member down while the member was running.

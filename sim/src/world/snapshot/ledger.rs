@@ -2,7 +2,7 @@
 //! effect.
 
 use core::time::Duration;
-use ifrit_core::{MemberId, Mono, Wall};
+use ifrit_core::{MemberId, Wall};
 use std::collections::BTreeMap;
 
 /// The operator's records. Empty in a run without the real CA.
@@ -12,19 +12,9 @@ pub(crate) struct Ledger {
     pub(crate) members: Vec<Entry>,
     /// The last acknowledged patience, or `None` if a restore may have lost it.
     pub(crate) patience_ms: Option<u32>,
-    /// Time since which nothing has happened and nothing has been broken, or `None` during a fault.
-    /// It lies in the future while a restored CA waits for its members.
-    pub(crate) calm_since: Option<Mono>,
-    /// The commands that the CA has refused although they were in order, each with the calm before
-    /// it.
+    /// The commands that the CA has refused although they were in order, each with the time since
+    /// the last fault.
     pub(crate) refusals: Vec<(Duration, String)>,
-}
-
-impl Ledger {
-    /// Returns the time since the last fault or command, or zero during a fault.
-    pub(crate) fn calm(&self, now: Mono) -> Duration {
-        self.calm_since.map_or(Duration::ZERO, |since| now.since(since))
-    }
 }
 
 /// The operator's records of one member.

@@ -1,12 +1,14 @@
 //! The state that invariants, statistics and reports inspect: the world, the ground truth about its
 //! members, and their views.
 
-mod history;
+pub(crate) mod faults;
+pub(crate) mod history;
 pub(crate) mod ledger;
 pub(crate) mod settling;
 mod truth;
 mod views;
 
+pub use faults::FaultKind;
 pub use history::{ConditionHistory, Excuse};
 pub(crate) use history::{MemberConditions, Period};
 pub use truth::{FailedStart, GroundTruth, MemberFacts, Publication, RemovalKind};

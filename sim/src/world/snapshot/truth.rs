@@ -1,7 +1,7 @@
 //! The ground truth about members, independent of any view: which are correct, running, reachable
 //! or disturbed.
 
-use super::{ConditionHistory, Excuse, ledger::Ledger, settling};
+use super::{ConditionHistory, Excuse, faults::FaultLog, ledger::Ledger, settling};
 use core::time::Duration;
 use ifrit_core::{
     Mono, Wall,
@@ -158,35 +158,14 @@ pub struct GroundTruth {
     check_window: Duration,
     /// The network conditions and long pauses so far.
     pub history: ConditionHistory,
-    /// Time at which the last timeline disturbance or time-limited adversary ends, or
-    /// `Mono::ORIGIN` if there is none.
-    pub last_disturbance: Mono,
-    /// Time at which a fault last began or ended so far, or at which the run started.
-    pub last_fault: Mono,
-    /// Time until which the scenario has stressed the cluster so far, by a fault, an attack, a link
-    /// that is too narrow, or a workload that can fill a link.
-    pub stressed_until: Option<Mono>,
-    /// The same, without the workloads.
-    pub faulty_until: Option<Mono>,
-    /// Time until which any workload has caused traffic so far.
-    pub busy_until: Option<Mono>,
+    /// The faults so far, as they concern the whole cluster.
+    pub(crate) faults: FaultLog,
+    /// Time at which the run started.
+    pub(crate) origin: Mono,
     /// Time after the stress within which the cluster must settle.
     pub settling_time: Duration,
-    /// Time at which links were last severed.
-    pub severed: Option<Mono>,
-    /// Whether a fault is in progress: any loss, cut, partition, long pause, clock skew or expired
-    /// certificate, round trips above the max round-trip time, or a limit on CPU time or bandwidth.
-    pub has_fault: bool,
-    /// Whether hosts and network are healthy for the whole run, apart from pauses and at most 5 %
-    /// of packet loss.
-    pub is_healthy: bool,
-    /// Time until which messages may take longer than the gossip time.
-    pub slow_until: Mono,
     /// The highest slowdown (R25) that a limit on CPU time has caused so far, or 1.
     pub cpu_slowdown: u32,
-    /// Last time at which the scenario has delayed the responses of several members enough to look
-    /// like congestion.
-    pub delayed_at: Option<Mono>,
     /// Time for which a member can remember a late response (R25).
     pub(crate) delay_memory: Duration,
     /// The members whose packets an attacker on the path may withhold.
@@ -199,13 +178,7 @@ pub struct GroundTruth {
 
 impl GroundTruth {
     /// Creates the ground truth at `now`, when the first `running` of `members` have just started.
-    pub(crate) fn new(
-        members: usize,
-        running: usize,
-        now: Mono,
-        params: &Params,
-        last_disturbance: Mono,
-    ) -> Self {
+    pub(crate) fn new(members: usize, running: usize, now: Mono, params: &Params) -> Self {
         let fact = |member| MemberFacts {
             correct: true,
             started: (member < running).then_some(now),
@@ -239,49 +212,15 @@ impl GroundTruth {
             grace: params.detection,
             check_window: params.crowded_check_duration() + params.train_duration(),
             history: ConditionHistory::new(members, params.max_round_trip),
-            last_disturbance,
-            last_fault: now,
-            stressed_until: None,
-            faulty_until: None,
-            busy_until: None,
+            faults: FaultLog::default(),
+            origin: now,
             settling_time: settling::bound(params),
-            severed: None,
-            has_fault: false,
-            is_healthy: false,
-            slow_until: Mono::ORIGIN,
             cpu_slowdown: 1,
-            delayed_at: None,
             delay_memory: params.late_allowance(PATH_DELAY_MAX) + params.ping_interval(),
             tampered: BTreeSet::new(),
             may_forget: true,
             ledger: Ledger::default(),
         }
-    }
-
-    /// Records that the scenario stresses the cluster at least until `until`.
-    pub(crate) fn record_stress(&mut self, until: Mono) {
-        self.stressed_until = self.stressed_until.max(Some(until));
-    }
-
-    /// Records a stress that is not a workload.
-    pub(crate) fn record_fault(&mut self, until: Mono) {
-        self.record_stress(until);
-        self.faulty_until = self.faulty_until.max(Some(until));
-    }
-
-    /// Like [`Self::is_settling`], but workloads do not count.
-    pub(crate) fn is_recovering(&self, at: Mono) -> bool {
-        self.faulty_until.is_some_and(|until| at < until + self.settling_time)
-    }
-
-    /// Returns `true` if the cluster was stressed at `at`, or still had time to settle.
-    pub(crate) fn is_settling(&self, at: Mono) -> bool {
-        self.stressed_until.is_some_and(|until| at < until + self.settling_time)
-    }
-
-    /// Returns `true` if the scenario explains a report of congestion at `now` (R25).
-    pub fn explains_congestion(&self, now: Mono) -> bool {
-        self.delayed_at.is_some_and(|at| now < at + self.delay_memory)
     }
 
     /// Returns the time by which two members may wait longer for each other, because the scenario has
@@ -290,15 +229,18 @@ impl GroundTruth {
         let lateness = |member: usize| {
             let fact = &self.facts[member];
             if !fact.correct || self.tampered.contains(&member) {
-                return PATH_DELAY_MAX;
+                return (Duration::ZERO, PATH_DELAY_MAX);
             }
 
             let has_paused = fact.paused_until != Mono::ORIGIN
                 && at < fact.paused_until + params.late_allowance(params.patience);
             let pause = if has_paused { params.patience } else { Duration::ZERO };
-            pause + self.history.lateness(member, at - params.late_allowance(PATH_DELAY_MAX))
+            (pause, self.history.lateness(member, at - params.late_allowance(PATH_DELAY_MAX)))
         };
-        params.late_allowance(pair.map(lateness).into_iter().sum())
+
+        // A response passes the paths of both, but only one of them is the responder.
+        let [(pause, delay), (other_pause, other_delay)] = pair.map(lateness);
+        params.late_allowance((delay + other_delay).max(pause).max(other_pause))
     }
 
     /// Returns `true` if `member` is disturbed, or was disturbed less than the detection bound ago.
@@ -306,12 +248,6 @@ impl GroundTruth {
         let fact = &self.facts[member];
         self.is_in_effect(fact.disturbed_until, now)
             || self.is_in_effect(fact.partitioned_until, now)
-    }
-
-    /// Returns `true` if messages may take longer than the gossip time, or if such a period ended
-    /// less than the detection bound ago.
-    pub fn is_slow(&self, now: Mono) -> bool {
-        self.is_in_effect(self.slow_until, now)
     }
 
     fn is_in_effect(&self, until: Mono, now: Mono) -> bool {
