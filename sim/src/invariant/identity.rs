@@ -29,7 +29,7 @@ const PROBLEM_BOUND: Duration = Duration::from_secs(30);
 /// What ends the calm.
 pub(crate) const FAULTS: &[FaultKind] = {
     use FaultKind::*;
-    &[Lifecycle, Pause, Change, Repair, Outage, Loss, LongRoundTrips, LimitedLink, CaOutage]
+    &[Lifecycle, Pause, Change, Repair, Outage, Loss, LongRoundTrips, Saturation, CaOutage]
 };
 const CALM: &[Premise] = &[Premise::after(FAULTS, Grace::Fixed(BOUND))];
 const CAUSES_ENDED: &[Premise] = &[Premise::after(FAULTS, Grace::Fixed(PROBLEM_BOUND))];

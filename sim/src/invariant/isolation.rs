@@ -9,7 +9,8 @@
 //! - With cooperating handlers, `leave` succeeds in about one gossip time.
 //!
 //! Hosts and network must be healthy, but members may start, stop and pause. The bounds on time
-//! also need a constant latency and no loss, because congestion control otherwise limits the rate.
+//! also need a constant latency, no loss and no limited link, because congestion control otherwise
+//! limits the rate.
 //!
 //! Up to 5 % loss counts as healthy, but an attacker does not. A call is exempt if its recipient
 //! has crashed, or if either end has recently paused.
@@ -65,7 +66,7 @@ const HEALTHY: Premise = Premise::unless(
         FaultKind::Outage,
         FaultKind::Impairment,
         FaultKind::Attacker,
-        FaultKind::LimitedLink,
+        FaultKind::Overload, FaultKind::Saturation,
     ],
     Grace::Settling,
 );
@@ -350,7 +351,8 @@ fn round_trip(snapshot: &WorldSnapshot<'_>) -> Option<Duration> {
     let latency = conditions.latency.maximum();
     let is_ideal = conditions.latency.minimum() == latency
         && conditions.loss_ppm == 0
-        && conditions.reorder_ppm == 0;
+        && conditions.reorder_ppm == 0
+        && snapshot.world.net.limited_links(snapshot.world.len()).next().is_none();
     is_ideal.then(|| longest_round_trip(snapshot))
 }
 

@@ -8,7 +8,7 @@
 //! attacker. Each member must have a way to the others. Members that stay away are left to
 //! [`crash-detected`](super::crash_detected).
 //!
-//! The patience must be at most 2 s. Any packet loss, clock skew, or limit on CPU time or bandwidth
+//! The patience must be at most 2 s. Any packet loss, clock skew, limit on CPU time or saturated link
 //! counts as a fault, and so does a certificate that is about to expire.
 
 use super::{
@@ -36,7 +36,7 @@ const READERS_PER_SECOND: usize = 4;
 
 const FAULTS: &[FaultKind] = {
     use FaultKind::*;
-    &[Lifecycle, Pause, Change, Repair, Outage, Loss, LongRoundTrips, LimitedLink, Attacker, Expiry]
+    &[Lifecycle, Pause, Change, Repair, Outage, Loss, LongRoundTrips, Saturation, Attacker, Expiry]
 };
 const PREMISES: &[Premise] = &[STABLE_IDENTITIES, Premise::after(FAULTS, NO_GRACE)];
 

@@ -255,9 +255,7 @@ impl Disturbances {
         for Disturbance { kind, .. } in self.active.values() {
             let fault = match (kind, kind.impairment()) {
                 (DisturbanceKind::Pause, _) => continue,
-                (DisturbanceKind::Bandwidth(rate), _) if self.is_wide(*rate) => {
-                    FaultKind::LimitedLink
-                }
+                (DisturbanceKind::Bandwidth(rate), _) if self.is_wide(*rate) => continue,
                 (_, None) => FaultKind::Outage,
                 (_, Some(impairment)) => {
                     *if impairment.loss > 0.0 { &mut of_loss } else { &mut of_latency } =

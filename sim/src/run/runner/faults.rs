@@ -78,7 +78,7 @@ impl Runner<'_> {
     /// Logs the faults that are in progress. This is called after each change, and every second.
     pub(super) fn log_faults(&mut self) {
         let RunState { world, truth, params, .. } = &self.state;
-        let Scenario { links, site, adversary, cpu, .. } = self.scenario;
+        let Scenario { links, adversary, cpu, .. } = self.scenario;
         let now = world.now();
         let elapsed = now.since(self.origin);
 
@@ -90,16 +90,16 @@ impl Runner<'_> {
         let any_member = |has: &dyn Fn(&MemberFacts) -> bool| truth.facts.iter().any(has);
         let runs = |fact: &MemberFacts| fact.is_running() && fact.left.is_none();
         let soon = world.wall() + params.max_clock_skew;
-        let is_narrow = |rate| !self.disturbances.is_wide(rate);
+        // A narrow link is no fault as long as it has always been wide enough.
+        let is_narrow = |rate| self.has_filled_link && !self.disturbances.is_wide(rate);
+        let sites = if self.has_filled_link { self.sites } else { Sites::Wide };
 
         let conditions = [
             (FaultKind::Outage, "cpu", cpu.is_some()),
             (FaultKind::Outage, "tamper", !truth.tampered.is_empty()),
             (FaultKind::Outage, "links.bandwidth", links.bandwidth.is_some_and(is_narrow)),
-            (FaultKind::Outage, "site", self.sites == Sites::TooNarrow),
-            (FaultKind::NarrowLink, "site", self.sites == Sites::Narrow),
-            (FaultKind::LimitedLink, "site", !site.is_empty()),
-            (FaultKind::LimitedLink, "links.bandwidth", links.bandwidth.is_some()),
+            (FaultKind::Outage, "site", sites == Sites::TooNarrow),
+            (FaultKind::NarrowLink, "site", sites == Sites::Narrow),
             (FaultKind::Impairment, "links.inbound_limit", links.inbound_limit.is_some()),
             (FaultKind::LateResponses, "latency", self.delays_responses()),
             (FaultKind::Attack, "adversary", adversary.iter().any(is_attacking)),
@@ -254,8 +254,13 @@ impl Runner<'_> {
     /// is stressed or settling, but a removal only after a fault: the members must not fill a queue
     /// with their own transfers.
     pub(super) fn record_saturation(&mut self) {
+        let saturated = Vec::from_iter(self.state.world.net.saturated());
+        if !saturated.is_empty() && !core::mem::replace(&mut self.has_filled_link, true) {
+            self.log_faults();
+        }
+
         let mut latest = None;
-        for (member, at) in Vec::from_iter(self.state.world.net.saturated()) {
+        for (member, at) in saturated {
             let [is_settling, is_draining] =
                 [SETTLED, DRAINED].map(|it| self.snapshot().breach(&it, at).is_some());
             if is_draining {

@@ -106,6 +106,8 @@ pub(crate) struct Runner<'a> {
     stats: Stats,
     checks: Checks,
     sites: Sites,
+    /// Whether some link has ever been saturated.
+    has_filled_link: bool,
     witnesses: Witnesses<'a>,
     /// What the members had sent and signed before the run.
     usage_before: Usage,
@@ -177,6 +179,7 @@ impl<'a> Runner<'a> {
             stats: Stats::new(members),
             checks: Checks::default(),
             sites,
+            has_filled_link: false,
             witnesses: Witnesses::new(&scenario.expect, origin),
             usage_before: Usage::total(&world),
             next_newcomer: scenario.members,

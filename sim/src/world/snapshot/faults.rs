@@ -45,8 +45,6 @@ pub enum FaultKind {
     LateResponses,
     /// Links are severed.
     Severed,
-    /// The rate of a link is limited.
-    LimitedLink,
     /// A link is too narrow for accuracy, although the cluster must settle behind it.
     NarrowLink,
     /// A link is saturated, and a fault or a workload explains that.
