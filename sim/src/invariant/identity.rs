@@ -31,7 +31,7 @@ pub(crate) const FAULTS: &[FaultKind] = {
     use FaultKind::*;
     &[Lifecycle, Pause, Change, Repair, Outage, Loss, LongRoundTrips, Saturation, CaOutage]
 };
-const CALM: &[Premise] = &[Premise::after(FAULTS, Grace::Fixed(BOUND))];
+pub(crate) const CALM: &[Premise] = &[Premise::after(FAULTS, Grace::Fixed(BOUND))];
 const CAUSES_ENDED: &[Premise] = &[Premise::after(FAULTS, Grace::Fixed(PROBLEM_BOUND))];
 
 pub(super) fn all() -> Vec<(&'static str, Box<dyn Invariant>)> {

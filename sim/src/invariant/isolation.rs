@@ -66,7 +66,8 @@ const HEALTHY: Premise = Premise::unless(
         FaultKind::Outage,
         FaultKind::Impairment,
         FaultKind::Attacker,
-        FaultKind::Overload, FaultKind::Saturation,
+        FaultKind::Overload,
+        FaultKind::Saturation,
     ],
     Grace::Settling,
 );

@@ -4,7 +4,9 @@
 use super::{RunState, Runner, SECOND};
 use crate::{
     invariant::premises::{DRAINED, SETTLED},
-    scenario::{Adversary, CallKind, NO_STRATEGY, Scenario, ScenarioAction, Site},
+    scenario::{
+        Adversary, CaAction, CallKind, DiskAction, NO_STRATEGY, Scenario, ScenarioAction, Site,
+    },
     world::{
         Capacity,
         snapshot::{Excuse, FaultKind, MemberFacts, settling::LinkRule},
@@ -218,6 +220,17 @@ impl Runner<'_> {
             // The copy keeps running.
             ScenarioAction::Twin(_) => self.log(FaultKind::Attack, name, Duration::MAX),
             ScenarioAction::Sever(_) => self.log(FaultKind::Severed, name, Duration::ZERO),
+            // The bounds are those of the first patience.
+            ScenarioAction::Ca(CaAction::Timing { .. }) => {
+                self.log(FaultKind::Identity, "ca.timing", Duration::MAX)
+            }
+            ScenarioAction::Ca(CaAction::Rotate { .. }) => {
+                self.log(FaultKind::Identity, "ca.rotate", Duration::ZERO)
+            }
+            ScenarioAction::Disk(DiskAction::Restore(_)) => {
+                self.log(FaultKind::Identity, "disk.restore", Duration::ZERO)
+            }
+            ScenarioAction::Sleep(_) => self.log(FaultKind::Identity, name, Duration::ZERO),
             _ => {}
         }
     }

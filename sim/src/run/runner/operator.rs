@@ -6,7 +6,7 @@ use crate::{
     invariant::identity,
     rng::{Decision, below},
     run::timeline::Occurrence,
-    scenario::{At, CaAction, CaTable, DiskAction, Error, ScenarioAction, Selector},
+    scenario::{CaAction, DiskAction, Error, Selector},
     world::{
         AdmissionMethod, FaultKind, SimulatedCa,
         client::Backup,
@@ -126,6 +126,7 @@ impl Runner<'_> {
 
         // An observer that still sees the former id as live does not see this member as live.
         if entry.ids.len() > 1 {
+            self.log(FaultKind::Identity, "ca.admission", Duration::ZERO);
             let now = self.state.world.now();
             for observer in (0..self.state.world.len()).filter(|observer| *observer != member) {
                 self.state.views.set(observer, member, false, now);
@@ -155,13 +156,24 @@ impl Runner<'_> {
         let full_disk = world.clients.has_full_disk().then_some("disk.fill");
         let outage = ca.outage().or(full_disk).map(|cause| (FaultKind::CaOutage, cause));
 
-        let affects_identities = |at: &At| {
-            use ScenarioAction::*;
-            matches!(at.action, Ca(_) | Disk(_) | Sleep(_) | Skew { .. } | Revoke { .. } | Erase(_))
-        };
-        let may_change = self.scenario.ca != Some(CaTable::default())
-            || self.scenario.at.iter().any(affects_identities);
-        outage.into_iter().chain(may_change.then_some((FaultKind::Identity, "ca"))).collect()
+        // Without a fault, a certificate that is about to expire violates `still-operable`.
+        let soon = world.wall() + self.state.params.max_clock_skew * 2;
+        let is_expiring =
+            |entry: &Entry| entry.is_wanted && entry.expires.is_some_and(|at| at <= soon);
+        let unrenewed = self
+            .snapshot()
+            .breach(&identity::CALM[0], world.now())
+            .filter(|_| self.state.truth.ledger.members.iter().any(is_expiring));
+
+        let is_skewed = (0..world.len()).any(|member| world.clocks(member).wall != world.wall());
+        let causes = [
+            full_disk,
+            is_skewed.then_some("skew"),
+            (world.clients.shared.ca_wall() != world.wall()).then_some("ca.skew"),
+            unrenewed.map(|fault| fault.cause),
+        ];
+        let change = causes.into_iter().flatten().next().map(|cause| (FaultKind::Identity, cause));
+        outage.into_iter().chain(change).collect()
     }
 
     /// Starts the CA. After a restore, each start waits for the members.

@@ -111,7 +111,7 @@ impl Shared {
         WALL_START + self.slept() + self.now().since(Mono::ORIGIN)
     }
 
-    pub(in crate::world) fn ca_wall(&self) -> Wall {
+    pub(crate) fn ca_wall(&self) -> Wall {
         Wall::from_unix_millis(
             self.wall().as_unix_millis().saturating_add_signed(lock(&self.ca).ahead_ms),
         )
