@@ -88,6 +88,8 @@ impl Invariant for Settles {
             return;
         }
 
+        // The user's program never ends its workload, so all but the traffic is judged.
+        self.has_measured |= snapshot.world.has_program();
         let traffic = self.check_traffic(snapshot).map(|fault| (None, fault));
         let of_members = present(snapshot).filter_map(|member| {
             Some((Some(member), format!("member {member} {}", self.fault(snapshot, member)?)))
@@ -186,11 +188,15 @@ fn healing_rate(snapshot: &WorldSnapshot<'_>) -> f64 {
         / running as f64
 }
 
-/// Returns `true` if a member is absent on a transport without packets, on which looking for it
-/// costs handshakes.
+/// Returns `true` if looking for an absent member costs handshakes: on a transport without packets, and
+/// for a member that lacks contacts, which keeps dialling its seeds (R9).
 fn has_costly_absence(snapshot: &WorldSnapshot<'_>) -> bool {
     let is_absent = |fact: &MemberFacts| fact.started.is_some() && !fact.is_present();
-    !snapshot.world.has_packets() && snapshot.truth.facts.iter().any(is_absent)
+    let lacks_contacts =
+        |member| snapshot.view(member).is_some_and(|view| view.unconfirmed() || view.live() == 1);
+
+    snapshot.truth.facts.iter().any(is_absent)
+        && (!snapshot.world.has_packets() || present(snapshot).any(lacks_contacts))
 }
 
 fn present(snapshot: &WorldSnapshot<'_>) -> impl Iterator<Item = usize> {
