@@ -211,8 +211,9 @@ pub(crate) struct AgentSettings {
     pub(crate) log_format: LogFormat,
     /// Record all input to a file, for `ifrit-sim replay`
     ///
-    /// Recordings from before a restart become FILE.1, FILE.2 and so on, up to 1 GiB in total. If
-    /// the disk is full or too slow, recording stops and the agent keeps running.
+    /// Recordings from before a restart become FILE.1, FILE.2 and so on, and FILE.timeline keeps the
+    /// latest events of all runs. Together they take up to 1 GiB. If the disk is full or too slow,
+    /// the agent keeps running.
     ///
     /// Keep a recording secret. It has no private key, but contains the payloads of one-way
     /// messages. Whoever reads it while it is being written can hide a crash from this agent.

@@ -41,7 +41,7 @@
 //! postcard encoding, and the digest of the view after each input. Rejected inputs have no effect
 //! and are not recorded.
 //!
-//! A trace may be truncated at any point. The replay runs up to that point and reports what is
+//! A trace may be truncated at any point, or end in zeros. The replay runs up to that point and reports what is
 //! missing.
 
 mod decode;
@@ -51,7 +51,10 @@ mod replay;
 
 pub use decode::{Decoded, Decoder};
 pub use format::MAGIC;
-pub use replay::{Difference, Ended, Mismatch, ReplayError, Replayed, Step, replay, replay_with};
+pub use replay::{
+    Difference, Ended, Mismatch, ReplayError, Replayed, Step, replay, replay_beyond, replay_with,
+    started,
+};
 
 use self::{
     digest::RunningDigest,

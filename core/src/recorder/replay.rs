@@ -59,6 +59,8 @@ pub struct Step<'a> {
     pub actions: &'a [Action],
     /// The view after the input.
     pub view: View<'a>,
+    /// Whether this or an earlier step differs from the recording. See [`replay_beyond`].
+    pub has_diverged: bool,
 }
 
 /// How a trace ends.
@@ -233,7 +235,25 @@ pub fn replay_with(
     verifier: Arc<dyn Verifier>,
     mut on_step: impl FnMut(Step<'_>),
 ) -> Result<Replayed, ReplayError> {
-    Playback::new(bytes, verifier)?.run(&mut on_step)
+    Playback::new(bytes, verifier)?.run(&mut on_step, false)
+}
+
+/// Like [`replay_with`], but goes on after a divergence. The later steps show what this version does
+/// with the recorded inputs, which may be far from what the member did.
+///
+/// # Errors
+/// Returns the same errors as [`replay`], after the last step.
+pub fn replay_beyond(
+    bytes: &[u8],
+    verifier: Arc<dyn Verifier>,
+    mut on_step: impl FnMut(Step<'_>),
+) -> Result<Replayed, ReplayError> {
+    Playback::new(bytes, verifier)?.run(&mut on_step, true)
+}
+
+/// Returns the time at which the recorded member started, if the header can be read.
+pub fn started(bytes: &[u8]) -> Option<Now> {
+    Records::open(bytes).ok().map(|(header, _)| header.now)
 }
 
 fn describe(item: &impl fmt::Debug) -> String {
@@ -252,6 +272,8 @@ struct Playback<'a> {
     last_input: Option<RecordedInput<'a>>,
     /// Whether the check that follows the header or the last input has yet to be read.
     awaits_check: bool,
+    /// The first divergence.
+    difference: Option<ReplayError>,
     result: Replayed,
 }
 
@@ -316,11 +338,16 @@ impl<'a> Playback<'a> {
             signatures: 0,
             last_input: None,
             awaits_check: true,
+            difference: None,
             result,
         })
     }
 
-    fn run(mut self, on_step: &mut dyn FnMut(Step<'_>)) -> Result<Replayed, ReplayError> {
+    fn run(
+        mut self,
+        on_step: &mut dyn FnMut(Step<'_>),
+        goes_beyond: bool,
+    ) -> Result<Replayed, ReplayError> {
         let ended = loop {
             let record = match self.records.next() {
                 Ok(Some(record)) => record,
@@ -334,7 +361,10 @@ impl<'a> Playback<'a> {
                 Record::Input(now, input) => self.feed(now, input)?,
                 Record::Signature(_) => self.signatures += 1,
                 Record::Check { drained, digest } => {
-                    let actions = self.compare(drained, &digest)?;
+                    let actions = self.compare(drained, &digest);
+                    if self.difference.is_some() && !goes_beyond {
+                        break Ended::Gap;
+                    }
                     self.finish_step(&actions, on_step);
                 }
                 Record::Gap => break Ended::Gap,
@@ -342,7 +372,7 @@ impl<'a> Playback<'a> {
             }
         };
 
-        Ok(Replayed { ended, ..self.result })
+        self.difference.map_or(Ok(Replayed { ended, ..self.result }), Err)
     }
 
     fn feed(&mut self, now: Now, input: Input<'a>) -> Result<(), ReplayError> {
@@ -356,15 +386,15 @@ impl<'a> Playback<'a> {
         self.awaits_check = true;
 
         if let Err(refused) = self.member.handle(now, input) {
-            return Err(self.differs(Mismatch::Refused(refused), None, &[]));
+            self.differs(Mismatch::Refused(refused), None, &[]);
         }
         self.digest.view(&self.member.view().digest());
         Ok(())
     }
 
-    /// Returns the actions that follow the last input, if they match the recording.
-    fn compare(&mut self, drained: u32, digest: &ShortDigest) -> Result<Vec<Action>, ReplayError> {
-        let actions = self.drain(drained);
+    /// Returns the actions that follow the last input, and notes if they differ from the recording.
+    fn compare(&mut self, drained: u32, digest: &ShortDigest) -> Vec<Action> {
+        let actions = self.drain(if self.difference.is_some() { u32::MAX } else { drained });
         let signed = self.signature_check.signed.load(Ordering::Relaxed);
         let is_wrong = self.signature_check.is_wrong.load(Ordering::Relaxed);
 
@@ -375,12 +405,13 @@ impl<'a> Playback<'a> {
         } else if self.digest.value() != *digest {
             Mismatch::Actions
         } else {
-            return Ok(actions);
+            return actions;
         };
-        Err(self.differs(mismatch, Some(drained), &actions))
+        self.differs(mismatch, Some(drained), &actions);
+        actions
     }
 
-    /// Counts a step that has matched the recording, and passes it to the caller.
+    /// Counts a step, and passes it to the caller.
     fn finish_step(&mut self, actions: &[Action], on_step: &mut dyn FnMut(Step<'_>)) {
         let is_first_check = core::mem::take(&mut self.awaits_check);
         let fed = self.last_input.as_ref().filter(|_| is_first_check);
@@ -392,7 +423,14 @@ impl<'a> Playback<'a> {
         }
 
         let input = fed.map(|fed| &fed.input);
-        on_step(Step { now: self.result.end, input, actions, view: self.member.view() });
+        let has_diverged = self.difference.is_some();
+        on_step(Step {
+            now: self.result.end,
+            input,
+            actions,
+            view: self.member.view(),
+            has_diverged,
+        });
     }
 
     /// Drains up to `wanted` actions, stopping after a wait.
@@ -409,21 +447,23 @@ impl<'a> Playback<'a> {
     }
 
     fn damaged(&self) -> ReplayError {
-        ReplayError::Damaged { record: self.records.number, inputs: self.result.inputs }
+        let damaged =
+            ReplayError::Damaged { record: self.records.number, inputs: self.result.inputs };
+        self.difference.clone().unwrap_or(damaged)
     }
 
-    fn differs(
-        &self,
-        mismatch: Mismatch,
-        recorded: Option<u32>,
-        actions: &[Action],
-    ) -> ReplayError {
+    /// Notes a divergence, unless there has been one.
+    fn differs(&mut self, mismatch: Mismatch, recorded: Option<u32>, actions: &[Action]) {
+        if self.difference.is_some() {
+            return;
+        }
+
         let (record, at, input) = match &self.last_input {
             Some(last) => (last.record, last.now, describe(&last.input)),
             None => (0, self.header.now, String::from("the start")),
         };
 
-        ReplayError::Differs(Box::new(Difference {
+        self.difference = Some(ReplayError::Differs(Box::new(Difference {
             record,
             inputs: self.result.inputs,
             at,
@@ -432,7 +472,7 @@ impl<'a> Playback<'a> {
             actions: actions.iter().take(LISTED_ACTIONS_MAX).map(describe).collect(),
             recorded,
             version: self.result.version.clone(),
-        }))
+        })));
     }
 }
 

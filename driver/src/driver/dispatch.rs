@@ -24,6 +24,9 @@ impl<R: Runtime> Driver<R> {
                 self.observers.retain_mut(|observe| observe(&self.node, Some(&event)));
                 self.log.write(&event, now.mono);
                 self.events.publish(&event);
+                if let Some(trace) = &mut self.trace {
+                    trace.on_event(&self.node, &event, now);
+                }
 
                 // A running member cannot change its id, so it must restart to use the new
                 // identity.

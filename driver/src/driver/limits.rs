@@ -40,7 +40,7 @@ pub struct Limits {
     pub handler_timeout: Duration,
     /// Maximum number of events buffered per subscriber (at least one). Defaults to 4096.
     pub events: usize,
-    /// Maximum disk space for recordings, in bytes. Defaults to 1 GiB.
+    /// Maximum disk space for recordings and their timeline, in bytes. Defaults to 1 GiB.
     pub record_bytes: u64,
 }
 

@@ -40,6 +40,8 @@ pub(crate) mod tasks;
 #[cfg(test)]
 pub(crate) mod testing;
 pub(crate) mod thread;
+#[doc(hidden)]
+pub mod timeline;
 pub(crate) mod trace;
 mod udp;
 mod waits;
@@ -68,7 +70,7 @@ use self::{
     starts::StartMonitor,
     streams::StreamMux,
     tasks::{Lookups, Spawner, Tasks},
-    trace::TraceWriter,
+    trace::Recording,
     waits::{Callers, Conditions},
 };
 use crate::{
@@ -140,7 +142,7 @@ pub(crate) struct Driver<R: Runtime> {
     /// Number of gossip replies so far, which identifies their handlers.
     gossip_replies: u64,
     mux: StreamMux,
-    trace: Option<TraceWriter>,
+    trace: Option<Recording>,
     timer: LoopTimer,
     node_state: NodeState,
     phase: Phase,
@@ -164,7 +166,7 @@ pub(crate) struct DriverConfig<R: Runtime> {
     pub(crate) spawner: Option<Spawner>,
     pub(crate) registry: Registry,
     pub(crate) limits: Limits,
-    pub(crate) trace: Option<TraceWriter>,
+    pub(crate) trace: Option<Recording>,
     pub(crate) stopping: Trigger,
     pub(crate) is_announced: bool,
 }
@@ -291,8 +293,9 @@ impl<R: Runtime> Driver<R> {
         }
 
         let shutdown_waiters = std::mem::take(&mut self.shutdown_waiters);
-        let trace = self.trace.take().map(|trace| trace.end(self.node.recorder()));
-        let runtime = self.tasks.runtime.clone();
+        let (now, runtime) = (self.now(), self.tasks.runtime.clone());
+        let trace =
+            self.trace.take().map(|trace| trace.end(&mut self.node, now, runtime, STOP_TIMEOUT));
         let mut outcome = self.node.shutdown_outcome();
         outcome.has_left |= self.phase == Phase::Discarded;
         self.tasks.drop_on_application_runtime(std::mem::take(&mut self.registry));
@@ -300,8 +303,8 @@ impl<R: Runtime> Driver<R> {
         // Release the socket and the directory and finish the trace before reporting that shutdown
         // is complete.
         drop(self);
-        if let Some(tail) = trace {
-            tail.write(&runtime, STOP_TIMEOUT).await;
+        if let Some(written) = trace {
+            written.await;
         }
         (outcome, shutdown_waiters)
     }
@@ -530,8 +533,8 @@ impl<R: Runtime> Driver<R> {
     }
 
     fn write_trace(&mut self) {
-        if let (Some(trace), Some(recorder)) = (&mut self.trace, self.node.recorder()) {
-            trace.write(recorder);
+        if let Some(trace) = &mut self.trace {
+            trace.write(&mut self.node, self.clock.now());
         }
     }
 

@@ -98,6 +98,12 @@ pub trait Runtime: Clone + Send + Sync + 'static {
         host::system()
     }
 
+    /// Adds a line to this member's timeline in the simulator's page. By default, it is logged at the
+    /// level `debug`.
+    fn note(&self, text: &str) {
+        tracing::debug!(text, "note");
+    }
+
     /// Shows a new node to the simulator, which may return a slot in order to inspect it later.
     #[doc(hidden)]
     fn inspect(&self, _node: &mut Node) -> Option<NodeSlot> {

@@ -5,10 +5,14 @@
     reason = "a trace is for a human, so it always goes to the real disk"
 )]
 
-use super::{runtime::Runtime, tasks::in_span};
+use super::{runtime::Runtime, tasks::in_span, timeline::TimelineWriter};
 use crate::host::create_private;
 use futures_util::{FutureExt, pin_mut, select_biased};
-use ifrit_core::recorder::{MAGIC, Recorder};
+use ifrit_core::{
+    Now,
+    recorder::{MAGIC, Recorder},
+};
+use ifrit_node::{Event, Node};
 use std::{
     ffi::OsString,
     fs::{self, File},
@@ -23,11 +27,69 @@ use std::{
 /// data stays in the recorder, which has the same limit, for a total of 24 MiB.
 const CHUNKS_MAX: usize = 4;
 /// Maximum number of traces of earlier generations, so that a crash loop does not fill the
-/// directory.
-const OLD_TRACES_MAX: usize = 20;
+/// directory. The timeline keeps the events of those that are deleted.
+const OLD_TRACES_MAX: usize = 100;
+
+/// All that a member records: its inputs, and its [timeline](super::timeline).
+pub(crate) struct Recording {
+    inputs: TraceWriter,
+    timeline: TimelineWriter,
+}
+
+impl Recording {
+    /// Creates the files, which together with those of earlier generations stay within `limit`
+    /// bytes. This function blocks.
+    pub(crate) fn create(path: &Path, limit: u64) -> io::Result<Self> {
+        // An eighth remains for what a timeline's files exceed their size by.
+        let timeline = TimelineWriter::open(path, limit / 8)?;
+        Ok(Self { inputs: TraceWriter::create(path, limit / 4 * 3)?, timeline })
+    }
+
+    /// Begins a run. `now` must be the time with which the node was created.
+    pub(crate) fn begin(&mut self, node: &Node, now: Now) {
+        self.timeline.begin(node, now);
+    }
+
+    pub(super) fn on_event(&mut self, node: &Node, event: &Event, now: Now) {
+        self.timeline.on_event(node, event, now);
+    }
+
+    /// Forwards what is new to the writer threads.
+    pub(super) fn write(&mut self, node: &mut Node, now: Now) {
+        self.timeline.flush(node, now);
+        if let Some(recorder) = node.recorder() {
+            self.inputs.write(recorder);
+        }
+    }
+
+    /// Ends the recording. The future waits until all data is on disk, or until `timeout` elapses.
+    pub(super) fn end<R: Runtime>(
+        self,
+        node: &mut Node,
+        now: Now,
+        runtime: R,
+        timeout: Duration,
+    ) -> impl Future<Output = ()> + use<R> {
+        let tail = self.inputs.end(node.recorder());
+        let finish = move || {
+            self.timeline.finish(now);
+            tail.write_blocking();
+        };
+
+        async move {
+            let written = runtime.spawn_blocking(finish).fuse();
+            let timeout = runtime.sleep_until(runtime.now() + timeout).fuse();
+            pin_mut!(written, timeout);
+            select_biased! {
+                _ = written => {}
+                () = timeout => tracing::warn!("timed out waiting for the trace to be written"),
+            }
+        }
+    }
+}
 
 /// The event loop's handle to the writer thread.
-pub(crate) struct TraceWriter {
+struct TraceWriter {
     /// Channel to the writer thread, or `None` if the thread has exited with an error.
     chunks: Option<SyncSender<Vec<u8>>>,
     /// Bytes that could not be sent because the channel was full.
@@ -37,7 +99,7 @@ pub(crate) struct TraceWriter {
 }
 
 /// Trace data that remains to be written at shutdown.
-pub(crate) struct TraceTail {
+struct TraceTail {
     trace: TraceWriter,
     last: Vec<u8>,
 }
@@ -46,7 +108,7 @@ impl TraceWriter {
     /// Creates the trace file, after rotating the traces of earlier generations so that all traces
     /// together stay within `limit` bytes. This function blocks. If startup fails later, an empty
     /// file is left behind, which is reused at the next startup.
-    pub(crate) fn create(path: &Path, limit: u64) -> io::Result<Self> {
+    fn create(path: &Path, limit: u64) -> io::Result<Self> {
         rotate(path, limit / 2)?;
         let output = Capped { file: create_private(path)?, left: limit / 2 };
         Self::start(path.display().to_string(), output, |output| output.file.sync_all())
@@ -60,7 +122,11 @@ impl TraceWriter {
         let (chunks, receiver) = sync_channel(CHUNKS_MAX);
         let work = in_span(move || {
             if let Err(error) = write(&receiver, output, sync) {
-                tracing::error!(%name, %error, "failed to write the trace; recording stopped");
+                if error.kind() == io::ErrorKind::QuotaExceeded {
+                    tracing::info!(%name, "the trace has no more room for inputs; the timeline goes on");
+                } else {
+                    tracing::error!(%name, %error, "failed to write the trace; only the timeline goes on");
+                }
             }
         });
         let writer = thread::Builder::new().name("ifrit-record".into()).spawn(work)?;
@@ -74,14 +140,14 @@ impl TraceWriter {
     }
 
     /// Forwards new recorder output to the writer thread, if the channel has capacity.
-    pub(super) fn write(&mut self, recorder: &mut Recorder) {
+    fn write(&mut self, recorder: &mut Recorder) {
         if self.pending.is_empty() {
             self.pending = recorder.take();
         }
 
         if recorder.has_gap() && !self.has_logged_gap {
             self.has_logged_gap = true;
-            tracing::error!("the disk cannot keep up with the trace; recording stopped");
+            tracing::error!("the disk cannot keep up with the trace; only the timeline goes on");
         }
 
         if self.pending.is_empty() {
@@ -98,7 +164,7 @@ impl TraceWriter {
     }
 
     /// Finishes the trace. Writing the remaining data blocks, so it is left to the caller.
-    pub(super) fn end(self, recorder: Option<&mut Recorder>) -> TraceTail {
+    fn end(self, recorder: Option<&mut Recorder>) -> TraceTail {
         let mut last = Vec::new();
         if let Some(recorder) = recorder {
             recorder.finish();
@@ -109,17 +175,6 @@ impl TraceWriter {
 }
 
 impl TraceTail {
-    /// Waits until all data is on disk, or until `timeout` elapses.
-    pub(super) async fn write<R: Runtime>(self, runtime: &R, timeout: Duration) {
-        let written = runtime.spawn_blocking(move || self.write_blocking()).fuse();
-        let timeout = runtime.sleep_until(runtime.now() + timeout).fuse();
-        pin_mut!(written, timeout);
-        select_biased! {
-            _ = written => {}
-            () = timeout => tracing::warn!("timed out waiting for the trace to be written"),
-        }
-    }
-
     fn write_blocking(mut self) {
         if let Some(chunks) = self.trace.chunks.take() {
             for chunk in [std::mem::take(&mut self.trace.pending), self.last] {
@@ -135,12 +190,16 @@ impl TraceTail {
     }
 }
 
+pub(super) fn suffixed(path: &Path, suffix: &str) -> PathBuf {
+    OsString::from_iter([path.as_os_str(), suffix.as_ref()]).into()
+}
+
 /// Renames the trace at `path` to `path.1`, that one to `path.2`, and so on. Keeps the newest
 /// traces that fit in `limit` bytes. Files that are not traces are never renamed or deleted.
 fn rotate(path: &Path, limit: u64) -> io::Result<()> {
     let numbered = |n: usize| match n {
         0 => path.to_owned(),
-        n => PathBuf::from(OsString::from_iter([path.into(), OsString::from(format!(".{n}"))])),
+        n => suffixed(path, &format!(".{n}")),
     };
 
     let mut kept = 0;
@@ -191,7 +250,7 @@ struct Capped {
 impl Write for Capped {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.left == 0 {
-            return Err(io::Error::other("the trace has reached its size limit"));
+            return Err(io::ErrorKind::QuotaExceeded.into());
         }
 
         let len = usize::try_from(self.left).map_or(bytes.len(), |left| left.min(bytes.len()));

@@ -357,12 +357,12 @@ impl<R: Runtime> Builder<R> {
     /// with mode 0600.
     ///
     /// Each start of the member begins a new file. Earlier traces are renamed to `PATH.1`, `PATH.2`
-    /// and so on, and the oldest are deleted to stay within [`Limits::record_bytes`]. Recording
-    /// stops when the current trace fills half of that limit. The oldest part of a trace cannot be
-    /// dropped instead, because a replay needs the trace from its beginning.
+    /// and so on. A replay needs a trace from its beginning, so a trace ends when it fills three
+    /// eighths of [`Limits::record_bytes`]. The member's events are therefore also written to
+    /// `PATH.timeline`, which drops its oldest part instead, and which later versions can read.
     ///
-    /// Recording never blocks the member. If the disk is too slow or full, the trace is truncated
-    /// and a message is logged.
+    /// Recording never blocks the member. If the disk is too slow or full, the trace is truncated,
+    /// the timeline has a gap, and a message is logged.
     pub fn record(mut self, path: impl Into<PathBuf>) -> Self {
         self.record = Some(path.into());
         self

@@ -19,7 +19,7 @@ use crate::{
         socket::BufferedSocket,
         tasks::{Spawner, in_span},
         thread::{self, Prepared},
-        trace::TraceWriter,
+        trace::Recording,
     },
     enrol,
     host::Host,
@@ -138,8 +138,12 @@ impl<R: Runtime> Builder<R> {
 
         let new_node =
             if trace.is_some() { Node::recorded_with_provider } else { Node::with_provider };
-        let mut node =
-            new_node(config, clock.origin(), clock.now(), provider).map_err(StartError::node)?;
+        let now = clock.now();
+        let mut node = new_node(config, clock.origin(), now, provider).map_err(StartError::node)?;
+        let trace = trace.map(|mut trace| {
+            trace.begin(&node, now);
+            trace
+        });
         let node_slot = runtime.inspect(&mut node);
         publish_values(&mut node, &clock, self.values.0)?;
         #[cfg(feature = "discovery")]
@@ -224,7 +228,7 @@ struct Resources<S> {
     local_addr: SocketAddr,
     address: AutoAddress,
     loaded: Loaded,
-    trace: Option<TraceWriter>,
+    trace: Option<Recording>,
 }
 
 impl Plan {
@@ -327,11 +331,11 @@ fn offer_instances(
 }
 
 /// Creates the trace file at `path`, if the member is recorded. Blocks on disk I/O.
-fn create_trace(path: Option<PathBuf>, limit: u64) -> Result<Option<TraceWriter>, StartError> {
+fn create_trace(path: Option<PathBuf>, limit: u64) -> Result<Option<Recording>, StartError> {
     let Some(path) = path else { return Ok(None) };
 
     let trace =
-        TraceWriter::create(&path, limit).map_err(|error| StartError::record(&path, &error))?;
+        Recording::create(&path, limit).map_err(|error| StartError::record(&path, &error))?;
     Ok(Some(trace))
 }
 
