@@ -41,9 +41,10 @@ impl Protocol {
     fn update_slowdown(&mut self, run_queue_delay: Duration, now: Now) {
         // Only the timers for pings and for joining count. Any peer can arm the other timers as
         // often as it likes, and an event loop that wakes at a fixed rate would be late for each of
-        // them.
+        // them. A member that has left or was revoked waits for neither.
         let own_timer =
             if self.is_monitoring() { self.monitor.next() } else { self.bootstrap.next() };
+        let own_timer = own_timer.filter(|_| !self.local.is_leaving());
         let lateness = self.host.lateness(own_timer, self.now, now);
 
         let Self { host, membership, out, .. } = self;

@@ -70,6 +70,8 @@ fn r18_revocation_removes_only_its_target_immediately() {
             "each member should be notified once"
         );
         assert_eq!(world.removals(since), []);
+        world.command(2, Command::SetRevocations(list.signed().bytes().to_vec())).ok();
+        assert_eq!(world.member(2).view().params().slowdown, 1, "an idle member is not slow");
 
         let digests: Vec<_> =
             world.correct().into_iter().map(|node| world.member(node).view().digest()).collect();
