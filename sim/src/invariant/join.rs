@@ -4,7 +4,8 @@
 //!
 //! - it syncs within the detection bound;
 //! - 5 s later, it sees every correct member as live that was live for the contact and that it can
-//!   talk to. It sees no crashed member as live that was down for the contact.
+//!   talk to. It sees no crashed member as live that was down for the contact, unless that member
+//!   started with it or after it. The detection bound applies to such a member.
 //!
 //! A fault such as a partition can make the newcomer report a running member down. That member's
 //! return (R14) is not part of the join, and may wait up to 5 s for a reprobe. `stays-listed`
@@ -240,8 +241,14 @@ impl Synced {
                 && is_same_generation(**member)
                 && truth.history.could_talk(newcomer, **member, *at)
         };
+        // A member that started after the newcomer, or just before it, is reported up without a
+        // probe (R13).
+        let margin = snapshot.params.gossip_time * truth.cpu_slowdown / 4;
         let is_revived = |member: &&usize| {
-            snapshot.views.live(newcomer, **member) && is_same_generation(**member)
+            snapshot.views.live(newcomer, **member)
+                && is_same_generation(**member)
+                && truth.facts[**member].started.map(|at| at + margin)
+                    < truth.facts[newcomer].started
         };
 
         let missing: Vec<_> = self.live.iter().filter(is_missing).copied().collect();
