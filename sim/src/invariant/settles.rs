@@ -188,15 +188,19 @@ fn healing_rate(snapshot: &WorldSnapshot<'_>) -> f64 {
         / running as f64
 }
 
-/// Returns `true` if looking for an absent member costs handshakes: on a transport without packets, and
-/// for a member that lacks contacts, which keeps dialling its seeds (R9).
+/// Returns `true` if looking for an absent member costs handshakes. That is so on a transport without
+/// packets. Seeds are also dialled for good (R9), which is costly for a member that lacks contacts,
+/// and at an address where a revoked member still answers.
 fn has_costly_absence(snapshot: &WorldSnapshot<'_>) -> bool {
     let is_absent = |fact: &MemberFacts| fact.started.is_some() && !fact.is_present();
     let lacks_contacts =
         |member| snapshot.view(member).is_some_and(|view| view.unconfirmed() || view.live() == 1);
 
-    snapshot.truth.facts.iter().any(is_absent)
-        && (!snapshot.world.has_packets() || present(snapshot).any(lacks_contacts))
+    let facts = &snapshot.truth.facts;
+    facts.iter().any(is_absent)
+        && (!snapshot.world.has_packets()
+            || present(snapshot).any(lacks_contacts)
+            || facts.iter().any(|fact| fact.revoked.is_some() && fact.is_running()))
 }
 
 fn present(snapshot: &WorldSnapshot<'_>) -> impl Iterator<Item = usize> {
