@@ -1,6 +1,9 @@
 //! The `ifrit-sim` command: exit codes, JSON lines, and reproducible digests across processes.
 #![expect(clippy::unwrap_used, reason = "panicking is fine in tests")]
 
+mod experiments;
+mod recordings;
+
 use ifrit_sim::{
     self, Outcome, Setup, World, run, scenario::Scenario, testing::recorded, world::Crypto,
 };

@@ -43,10 +43,12 @@ impl Invariant for CatchesUp {
         PREMISES
     }
 
-    fn lacked(&self, snapshot: &WorldSnapshot<'_>) -> Option<&'static str> {
-        let has_broadcasts = snapshot.world.loads.broadcasts.sent() > 0;
-        (has_broadcasts && !self.has_checked)
-            .then_some("time to catch up, on links that fit the load")
+    fn is_relevant(&self, snapshot: &WorldSnapshot<'_>) -> bool {
+        snapshot.world.loads.broadcasts.sent() > 0
+    }
+
+    fn lacked(&self, _: &WorldSnapshot<'_>) -> Option<&'static str> {
+        (!self.has_checked).then_some("time to catch up, on links that fit the load")
     }
 
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {

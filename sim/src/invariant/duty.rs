@@ -34,6 +34,10 @@ impl Invariant for Duty {
         PREMISES
     }
 
+    fn final_premises(&self) -> &'static [Premise] {
+        PREMISES
+    }
+
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         self.ready.resize(snapshot.world.len(), None);
         for (member, since) in self.ready.iter_mut().enumerate() {

@@ -230,6 +230,10 @@ impl Invariant for Acknowledged {
     fn premises(&self) -> &'static [Premise] {
         CALM
     }
+
+    fn final_premises(&self) -> &'static [Premise] {
+        CALM
+    }
 }
 
 /// A name has one live holder, and a workload or a single-use invite yields one id.
@@ -286,6 +290,10 @@ impl Invariant for ProblemsEnd {
     }
 
     fn premises(&self) -> &'static [Premise] {
+        CAUSES_ENDED
+    }
+
+    fn final_premises(&self) -> &'static [Premise] {
         CAUSES_ENDED
     }
 }

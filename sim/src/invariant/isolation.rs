@@ -94,9 +94,12 @@ impl Invariant for Isolation {
         PREMISES
     }
 
-    fn lacked(&self, snapshot: &WorldSnapshot<'_>) -> Option<&'static str> {
-        let has_load = !snapshot.world.loads.flows.is_empty();
-        (has_load && !self.has_judged).then_some("a call on a healthy network")
+    fn is_relevant(&self, snapshot: &WorldSnapshot<'_>) -> bool {
+        !snapshot.world.loads.flows.is_empty()
+    }
+
+    fn lacked(&self, _: &WorldSnapshot<'_>) -> Option<&'static str> {
+        (!self.has_judged).then_some("a call on a healthy network")
     }
 
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {

@@ -90,9 +90,16 @@ pub trait Invariant: std::fmt::Debug {
         &[premises::STABLE_IDENTITIES]
     }
 
-    /// Returns what [`on_end`](Self::on_end) assumes in addition.
+    /// Returns what must hold at the end for [`on_end`](Self::on_end) to be called, and for the
+    /// invariant to count as checked.
     fn final_premises(&self) -> &'static [Premise] {
         &[]
+    }
+
+    /// Returns `false` if the run has nothing that the invariant is about, such as a load. The
+    /// invariant then holds whatever the faults.
+    fn is_relevant(&self, _snapshot: &WorldSnapshot<'_>) -> bool {
+        true
     }
 
     /// Returns what else the run would have needed, if it has ended without a check.
@@ -275,7 +282,7 @@ mod tests {
     fn invariants_can_inspect_core_and_full_stack_members() {
         for setup in [Setup::new(3, 1).rings(3), Setup::new(3, 1).rings(3).quic()] {
             let world = World::bootstrapped(setup);
-            let truth = GroundTruth::new(3, 3, Mono::ORIGIN, &world.params());
+            let truth = GroundTruth::new(3, 3, ifrit_core::Mono::ORIGIN, &world.params());
             let (views, params) = (Views::full(3, world.now()), world.params());
             let snapshot =
                 WorldSnapshot { world: &world, truth: &truth, views: &views, params: &params };

@@ -87,6 +87,7 @@ pub(crate) const SETTLED: Premise = Premise::after(
         Attack,
         AttackerCrash,
         Overload,
+        CaOutage,
     ],
     Grace::Settling,
 );

@@ -181,8 +181,13 @@ impl Recovery {
         let signed = self.delayed.get(&member).map_or(published.at, |at| published.at.max(*at));
         let signed = signed.min(published.at + snapshot.values_delay_max());
         let id = snapshot.world.id(member);
+        let is_scenarios =
+            |(key, _): &(&str, _)| *key == Publication::KEY || !snapshot.world.has_program();
         let is_stale = signed + BOUND <= snapshot.now()
-            && !view.values(&id).eq([(Publication::KEY, &published.value()[..])]);
+            && !view
+                .values(&id)
+                .filter(is_scenarios)
+                .eq([(Publication::KEY, &published.value()[..])]);
         is_stale.then(|| format!("lacks the values of member {member}"))
     }
 }

@@ -24,6 +24,10 @@ impl Invariant for ShortQueues {
         &[DRAINED]
     }
 
+    fn is_relevant(&self, snapshot: &WorldSnapshot<'_>) -> bool {
+        snapshot.world.net.limited_links(snapshot.world.len()).next().is_some()
+    }
+
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         let now = snapshot.now();
         if !snapshot.meets(&[DRAINED]) {

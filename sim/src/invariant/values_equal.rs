@@ -125,6 +125,11 @@ impl ValuesEqual {
 
 /// Returns the time by which `owner` must have signed its latest values.
 fn signed_by(snapshot: &WorldSnapshot<'_>, owner: usize) -> Mono {
+    // The user's program may change them at any time.
+    if snapshot.world.has_program() {
+        return Mono::NEVER;
+    }
+
     let fact = &snapshot.truth.facts[owner];
     let changed = fact.published.map(|published| published.at).max(fact.started);
     changed.unwrap_or_default() + snapshot.values_delay_max()

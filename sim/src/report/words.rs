@@ -295,6 +295,9 @@ pub(super) fn views(trace: &Trace) -> String {
 
 /// Returns the command that reproduces the run recorded in `trace`.
 pub(super) fn command(trace: &Trace) -> String {
+    if trace.header.has_program {
+        return format!("your test, with seed {}", trace.header.seed);
+    }
     run_command(&trace.header.path, trace.header.seed, &trace.header.settings)
 }
 

@@ -87,7 +87,8 @@ impl Checks {
 
     /// Lists what has not been checked by the end of the run, and why.
     pub(super) fn unchecked(&self, snapshot: &WorldSnapshot<'_>) -> Vec<Unchecked> {
-        self.checks.iter().filter_map(|check| check.unchecked(snapshot)).collect()
+        let relevant = self.checks.iter().filter(|check| check.invariant.is_relevant(snapshot));
+        relevant.filter_map(|check| check.unchecked(snapshot)).collect()
     }
 }
 
@@ -110,8 +111,10 @@ impl Check {
         let (reason, is_partial) = match (lacked, stopped_by) {
             (_, Some(fault)) => (blame(snapshot, fault), false),
             (Some(lacked), None) => {
-                let faults =
-                    premises.iter().filter_map(|it| snapshot.truth.faults.last(it.without));
+                let faults = premises
+                    .iter()
+                    .filter(|it| !it.leaves_gap)
+                    .filter_map(|it| snapshot.truth.faults.last(it.without));
                 let last = faults.max_by_key(|fault| fault.until);
                 let after =
                     last.map(|fault| format!("; the last fault is {}", blame(snapshot, fault)));

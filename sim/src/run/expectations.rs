@@ -1,7 +1,7 @@
 //! Checks the outcome of a run against the scenario's expectations.
 
 use super::{
-    Operation, Outcome, Verdict, Violation, messages::MessageTotals, outcome::round,
+    NOT_EXERCISED, Operation, Outcome, Verdict, Violation, messages::MessageTotals, outcome::round,
     witness::Witnesses,
 };
 use crate::{invariant::Finding, numbers::plural, scenario::Expect, world::WorldSnapshot};
@@ -11,10 +11,6 @@ use ifrit_core::{
     view::{State, View},
 };
 use serde::{Deserialize, Serialize};
-
-/// The prefix of the [detail](super::Violation::detail) of an expectation that the run could
-/// neither confirm nor refute. Such an expectation still fails the run.
-pub const NOT_EXERCISED: &str = "not exercised";
 
 /// Statistics that are only needed to check expectations.
 #[derive(Clone, Copy, Debug)]

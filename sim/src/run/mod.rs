@@ -30,16 +30,17 @@ mod witness;
 pub(crate) use {calls::CallCounter, outcome::round, runner::Runner, script::CERTIFICATE_AGE};
 
 pub use calls::{Completion, Operation};
-pub use expectations::{Expectation, NOT_EXERCISED};
+pub use expectations::Expectation;
 pub use expected_views::Expected;
 pub use outcome::{
-    BroadcastStats, CallLatency, CallStats, ClusterSummary, CrashDetection, Detection, Outcome,
-    Rates, RecordCounts, TrafficStats, Transitions, Unchecked, Verdict, ViewSizes, Violation,
+    BroadcastStats, CallLatency, CallStats, ClusterSummary, CrashDetection, Detection,
+    NOT_EXERCISED, Outcome, Rates, RecordCounts, TrafficStats, Transitions, Unchecked, Verdict,
+    ViewSizes, Violation,
 };
 
 use crate::{
     scenario::{Adversary, Error, Scenario, ScenarioAction},
-    world::{CoreStep, Observation, snapshot::WorldSnapshot},
+    world::{CoreStep, Note, Observation, snapshot::WorldSnapshot},
 };
 use core::{ops::RangeInclusive, time::Duration};
 
@@ -63,6 +64,9 @@ pub trait Listener {
 
     /// Called when an application receives a notification. The views already reflect it.
     fn on_notice(&mut self, _snapshot: &WorldSnapshot<'_>, _observation: &Observation) {}
+
+    /// Called when the user's program adds a line to the timeline.
+    fn on_note(&mut self, _snapshot: &WorldSnapshot<'_>, _note: &Note) {}
 
     /// Called when an application learns the outcome of a call or a message.
     fn on_completion(&mut self, _completion: &Completion) {}
@@ -122,5 +126,5 @@ pub fn run_with<'a>(
     seed: u64,
     options: Options<'a>,
 ) -> Result<Outcome, Error> {
-    runner::Runner::new(scenario, seed, options)?.run()
+    Ok(Runner::new(scenario, seed, None, options)?.run()?.0)
 }

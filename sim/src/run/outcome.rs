@@ -4,11 +4,15 @@
 use crate::{
     invariant::Finding,
     numbers,
+    scenario::{Failures, Scenario},
     world::{CallErrorKind, Stack, snapshot::Excuse},
 };
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::{collections::BTreeMap, fmt, time::Duration};
+
+/// The start of what is seen of an expectation that a run can neither confirm nor refute.
+pub const NOT_EXERCISED: &str = "not exercised";
 
 /// The results and statistics of a run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -326,6 +330,17 @@ impl Outcome {
     /// Returns `true` if the run passed.
     pub fn passed(&self) -> bool {
         self.verdict == Verdict::Pass
+    }
+
+    /// Returns the names of the checks that have failed, apart from those that were not exercised
+    /// or that `scenario` allows to fail.
+    #[doc(hidden)]
+    pub fn failures(&self, scenario: &Scenario) -> Failures {
+        let is_failure = |violation: &&Violation| {
+            !violation.detail.starts_with(NOT_EXERCISED)
+                && !scenario.expect.allows(&violation.invariant)
+        };
+        self.violations.iter().filter(is_failure).map(|it| it.invariant.clone()).collect()
     }
 
     /// Returns the outcome as a JSON line, without a trailing newline.

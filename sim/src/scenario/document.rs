@@ -43,7 +43,8 @@ impl std::error::Error for Error {}
 /// A syntactically valid TOML document.
 pub(super) struct Document<'a> {
     file: &'a str,
-    text: &'a str,
+    /// The offset of each line break.
+    breaks: Vec<usize>,
     root: Spanned<DeTable<'a>>,
     /// The settings that have replaced values of the text.
     settings: Vec<&'a Setting>,
@@ -51,11 +52,12 @@ pub(super) struct Document<'a> {
 
 impl<'a> Document<'a> {
     pub(super) fn parse(file: &'a str, text: &'a str) -> Result<Self, Error> {
+        let breaks = Vec::from_iter(text.match_indices('\n').map(|(offset, _)| offset));
         match DeTable::parse(text) {
-            Ok(root) => Ok(Self { file, text, root, settings: Vec::new() }),
+            Ok(root) => Ok(Self { file, breaks, root, settings: Vec::new() }),
             Err(error) => Err(Error {
                 file: file.into(),
-                line: line_at(text, error.span().map_or(0, |span| span.start)),
+                line: line_at(&breaks, error.span().map_or(0, |span| span.start)),
                 key: String::new(),
                 reason: error.message().replace('\n', ", "),
             }),
@@ -261,7 +263,7 @@ impl<'a> Document<'a> {
     /// Returns the line of `key`, or of its nearest ancestor if the key is absent.
     pub(super) fn line(&self, key: &str) -> Line {
         let (Ok(offset) | Err(offset)) = self.locate(key);
-        Line(line_at(self.text, offset))
+        Line(line_at(&self.breaks, offset))
     }
 
     /// Returns the byte offset of `key`, or `Err` with the offset of its nearest ancestor.
@@ -326,8 +328,8 @@ fn is_within(key: &str, ancestor: &str) -> bool {
     key.strip_prefix(ancestor).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
 }
 
-fn line_at(text: &str, offset: usize) -> usize {
-    1 + text.bytes().take(offset).filter(|byte| *byte == b'\n').count()
+fn line_at(breaks: &[usize], offset: usize) -> usize {
+    1 + breaks.partition_point(|at| *at < offset)
 }
 
 /// Suggests the known name that is closest to `name`, or lists all known names if none is close.

@@ -31,8 +31,9 @@ impl CaTable {
 }
 
 /// A fault of the CA, or a command of its operator.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
+#[strum(serialize_all = "kebab-case", prefix = "ca.")]
 pub enum CaAction {
     /// Stops the service in an orderly way.
     Stop,
@@ -93,8 +94,9 @@ impl CaAction {
 }
 
 /// Something that happens to the disks of members.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
+#[strum(serialize_all = "kebab-case", prefix = "disk.")]
 pub enum DiskAction {
     /// Fills the disks, after a few more writes.
     Fill(Selector),

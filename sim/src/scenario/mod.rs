@@ -12,6 +12,7 @@ mod fault_trace;
 pub(crate) mod generate;
 mod groups;
 mod identity;
+mod inputs;
 mod load;
 mod selector;
 mod setting;
@@ -32,6 +33,7 @@ pub use document::Error;
 pub use expect::{Expect, ExpectCalls};
 pub use generate::{generate, generated_name, theme_names};
 pub use identity::{CaAction, CaTable, DiskAction};
+pub use inputs::Inputs;
 pub use load::Load;
 pub use selector::Selector;
 pub use setting::Setting;
@@ -46,6 +48,9 @@ use ifrit_core::{
 };
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
+
+/// Maximum number of seeds in a range, which keeps their list and their results in memory.
+pub const SEED_COUNT_MAX: u64 = 1_000_000;
 
 /// A validated scenario. To vary it, pass [`Setting`]s to [`Scenario::read_with`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -359,7 +364,18 @@ impl Scenario {
     /// # Errors
     /// Fails if the file cannot be read, or if it is invalid with these settings.
     pub fn read_with(path: &Path, settings: &[Setting]) -> Result<Self, Error> {
-        validate::parse(&path.display().to_string(), &Self::text(path)?, settings)
+        Self::read_from(&mut Inputs::default(), path, settings)
+    }
+
+    /// Like [`Scenario::read_with`], but reads no file that `inputs` has read before.
+    #[doc(hidden)]
+    pub fn read_from(
+        inputs: &mut Inputs,
+        path: &Path,
+        settings: &[Setting],
+    ) -> Result<Self, Error> {
+        let text = Self::text_from(inputs, path)?;
+        validate::parse(&path.display().to_string(), &text, settings, inputs)
     }
 
     /// Returns the text of a scenario file. `generated:SEED` and `generated:THEME:SEED` denote
@@ -370,6 +386,10 @@ impl Scenario {
     /// Fails if the file cannot be read.
     #[doc(hidden)]
     pub fn text(path: &Path) -> Result<String, Error> {
+        Self::text_from(&mut Inputs::default(), path)
+    }
+
+    fn text_from(inputs: &mut Inputs, path: &Path) -> Result<String, Error> {
         let file = path.display().to_string();
         let error = |reason| Error { file: file.clone(), line: 0, key: String::new(), reason };
         if let Some(generated) = generate::by_name(&file) {
@@ -379,15 +399,17 @@ impl Scenario {
             return Ok(text.to_owned());
         }
 
-        let bytes = std::fs::read(path).map_err(|failure| {
+        let bytes = inputs.read(path).map_err(|failure| {
             let hint = if path.exists() { String::new() } else { bundled::hint(&file) };
             error(format!("{failure}{hint}"))
         })?;
 
-        if bytes.starts_with(&ifrit_core::recorder::MAGIC) || bytes.starts_with(b"{") {
+        let markers: [&[u8]; _] =
+            [&ifrit_core::recorder::MAGIC, ifrit_driver::driver::timeline::MAGIC, b"{"];
+        if markers.iter().any(|marker| bytes.starts_with(marker)) {
             return Err(error("this is a trace, not a scenario: use `replay` or `report`".into()));
         }
-        String::from_utf8(bytes).map_err(|failure| error(failure.to_string()))
+        String::from_utf8(bytes.to_vec()).map_err(|failure| error(failure.to_string()))
     }
 
     /// Parses and validates a scenario. `members` overrides the member count in the text.
@@ -395,7 +417,12 @@ impl Scenario {
     /// # Errors
     /// Fails if the text is not a valid scenario.
     pub fn parse(file: &str, text: &str, members: Option<usize>) -> Result<Self, Error> {
-        validate::parse(file, text, members.map(Setting::members).as_slice())
+        validate::parse(
+            file,
+            text,
+            members.map(Setting::members).as_slice(),
+            &mut Inputs::default(),
+        )
     }
 
     /// Writes the scenario as TOML, without comments and defaults.
@@ -419,8 +446,8 @@ impl Scenario {
     /// possible.
     pub(crate) fn standalone_text(&self) -> String {
         let text = &self.source.text;
-        let is_same = |parsed: Self| parsed == *self && parsed.fault_trace.is_none();
-        if Self::parse(&self.file, text, None).is_ok_and(is_same) {
+        let is_same = || Self::parse(&self.file, text, None).is_ok_and(|parsed| parsed == *self);
+        if self.fault_trace.is_none() && is_same() {
             return text.clone();
         }
 
@@ -486,15 +513,15 @@ impl Scenario {
         }
     }
 
-    /// Creates the initial world for a run.
+    /// Creates the initial world for a run, from the scenario's [setup](Self::setup).
     ///
     /// # Errors
     /// Fails if the run starts converged, but the members cannot converge even over perfect links.
     #[doc(hidden)]
-    pub fn world(&self, seed: u64, newcomers: usize) -> Result<World, Error> {
+    pub fn world(&self, setup: Setup) -> Result<World, Error> {
         let mut world = match self.start {
-            Start::Converged => self.converged_world(seed, newcomers)?,
-            Start::Bootstrap => World::bootstrap(self.setup(seed, newcomers)),
+            Start::Converged => self.converged_world(setup)?,
+            Start::Bootstrap => World::bootstrap(setup),
         };
 
         // Members on QUIC are still dialling when their views converge. On a narrow link, that
@@ -526,19 +553,19 @@ impl Scenario {
 
     /// Creates a world in which all views are complete. If the scenario's links are too poor for
     /// that, the members converge over perfect links instead.
-    fn converged_world(&self, seed: u64, newcomers: usize) -> Result<World, Error> {
-        if let Ok(world) = World::try_converged(self.setup(seed, newcomers)) {
+    fn converged_world(&self, setup: Setup) -> Result<World, Error> {
+        if let Ok(world) = World::try_converged(setup.clone()) {
             return Ok(world);
         }
 
-        let perfect = Setup {
-            latency: Latency::Fixed(Duration::from_micros(100)),
-            loss_ppm: 0,
-            ..self.setup(seed, newcomers)
-        };
+        let perfect =
+            Setup { latency: Latency::Fixed(Duration::from_micros(100)), loss_ppm: 0, ..setup };
+        let has_program = perfect.program.is_some();
         let reason =
             "the members do not converge with these parameters; use \"bootstrap\" to see why";
-        World::try_converged(perfect).map_err(|_| self.error(Line(0), "start", reason))
+        World::try_converged(perfect).map_err(|cause| {
+            self.error(Line(0), "start", if has_program { &cause } else { reason })
+        })
     }
 
     /// Creates an error for the given line of the scenario file.

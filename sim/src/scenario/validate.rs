@@ -1,9 +1,9 @@
 //! Parses a [`Scenario`] and checks the constraints that its types do not express.
 
 use super::{
-    Adversary, At, CaAction, CaTable, CallKind, ContactPool, Error, Expect, Load, NO_STRATEGY,
-    PathKeys, Scenario, ScenarioAction, SeedEntry, Selector, Setting, Site, Source, Start,
-    attack::SCRIPTED, document::Document, groups::GroupsOnly,
+    Adversary, At, CaAction, CaTable, CallKind, ContactPool, Error, Expect, Inputs, Load,
+    NO_STRATEGY, PathKeys, Scenario, ScenarioAction, SeedEntry, Selector, Setting, Site, Source,
+    Start, attack::SCRIPTED, document::Document, groups::GroupsOnly,
 };
 use crate::{
     adversary::{self, PLACEMENT_PARAMS, STABLE},
@@ -66,7 +66,12 @@ struct Version {
     format: u64,
 }
 
-pub(super) fn parse(file: &str, text: &str, settings: &[Setting]) -> Result<Scenario, Error> {
+pub(super) fn parse(
+    file: &str,
+    text: &str,
+    settings: &[Setting],
+    inputs: &mut Inputs,
+) -> Result<Scenario, Error> {
     let mut document = Document::parse(file, text)?;
     for setting in settings {
         document.set(setting)?;
@@ -107,7 +112,7 @@ pub(super) fn parse(file: &str, text: &str, settings: &[Setting]) -> Result<Scen
     Validator { document, scenario: &scenario }.validate()?;
 
     if let Some(trace) = &scenario.fault_trace {
-        let entries = trace.read(file, scenario.members, scenario.until)?;
+        let entries = trace.read(inputs, file, scenario.members, scenario.until)?;
         scenario.at.extend(entries);
     }
     Ok(scenario)

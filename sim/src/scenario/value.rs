@@ -110,7 +110,7 @@ pub(super) mod list_or_range {
     use super::*;
 
     /// Maximum length of a range of numbers, which is expanded in memory.
-    const COUNT_MAX: u64 = 1_000_000;
+    const COUNT_MAX: u64 = crate::scenario::SEED_COUNT_MAX;
 
     #[derive(Serialize, Deserialize)]
     #[serde(deny_unknown_fields)]

@@ -85,6 +85,9 @@ pub struct Header {
     pub conditions: Vec<String>,
     /// Whether the scenario has a `load`, even one that makes no call.
     pub has_load: bool,
+    /// Whether the members ran the user's program. Such a trace is never stored.
+    #[serde(skip)]
+    pub has_program: bool,
     /// The version of the simulator.
     pub version: String,
     /// Number of members, including those that join later.

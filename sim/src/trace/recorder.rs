@@ -11,7 +11,7 @@ use crate::{
     },
     scenario::{Adversary, Scenario, ScenarioAction},
     world::{
-        Observation,
+        Note, Observation,
         snapshot::{Views, WorldSnapshot},
     },
 };
@@ -53,6 +53,7 @@ impl TraceRecorder {
             settings: scenario.settings().iter().map(ToString::to_string).collect(),
             conditions: labels::conditions(scenario),
             has_load: scenario.at.iter().any(|at| matches!(at.action, ScenarioAction::Load(_))),
+            has_program: false,
             version: env!("CARGO_PKG_VERSION").into(),
             members: 0,
             until_s: scenario.until.as_secs_f64(),
@@ -77,6 +78,12 @@ impl TraceRecorder {
     #[must_use]
     pub fn with_playback(self) -> Self {
         Self { playback: Some(PlaybackRecorder::default()), ..self }
+    }
+
+    /// Records that the members run the user's program, which `ifrit-sim` cannot repeat.
+    pub(crate) fn with_program(mut self) -> Self {
+        self.header.has_program = true;
+        self
     }
 
     /// Builds the trace of a run with the given outcome.
@@ -162,6 +169,10 @@ impl Listener for TraceRecorder {
                 self.removed.set(observation.observer, subject, true, observation.at);
             }
         }
+    }
+
+    fn on_note(&mut self, snapshot: &WorldSnapshot<'_>, note: &Note) {
+        self.tell_playback(|playback| playback.on_note(snapshot, note));
     }
 
     fn on_completion(&mut self, completion: &Completion) {

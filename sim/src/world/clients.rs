@@ -26,12 +26,24 @@ use tempfile::TempDir;
 /// The data directory of every client, on its own disk.
 const DATA_DIR: &str = "/var/lib/ifrit";
 
+/// A line that the user's program has added to a member's timeline.
+#[derive(Clone, Debug)]
+pub struct Note {
+    pub(crate) at: Mono,
+    pub(crate) member: usize,
+    pub(crate) text: String,
+}
+
 /// What the clients of a world have in common.
 #[derive(Debug)]
 pub(crate) struct Clients {
     pub(crate) shared: Arc<Shared>,
     /// Whether the run continues after a task has panicked.
     pub(crate) allows_panics: bool,
+    /// The panics of a scenario's program that the runner has yet to report.
+    panics: Vec<String>,
+    /// The notes of a scenario's program that the runner has yet to report.
+    pub(crate) notes: Vec<Note>,
     disks: BTreeMap<usize, Disk>,
     /// Contains the directories of the members' applications. Created when the first client starts.
     dir: Option<TempDir>,
@@ -42,6 +54,8 @@ impl Clients {
         Self {
             shared: Arc::new(Shared::new(origin)),
             allows_panics: false,
+            panics: Vec::new(),
+            notes: Vec::new(),
             disks: BTreeMap::new(),
             dir: None,
         }
@@ -108,10 +122,11 @@ impl World {
             builder = self.advertised_addrs(node).into_iter().fold(builder, Builder::advertise);
         }
 
-        let service = process.service.clone().unwrap_or_else(client::service);
+        let service =
+            process.service.clone().unwrap_or_else(|| client::service(self.setup.program.clone()));
         let tls_rng = TlsRng::new(self.rng.bytes(Decision::Tls, node, life));
         let client = ClientProcess::new(&service, builder, tls_rng);
-        if process.service.is_some() {
+        if process.service.is_some() || self.has_program() {
             client.watch_tasks();
         }
         client
@@ -138,10 +153,11 @@ impl World {
             self.by_id.insert(id, node);
         }
 
-        // A scenario's process ends with its event loop. A user's program may carry on.
+        // A scenario's process ends with its event loop. In a `Simulation`, it may carry on.
         let has_exited = process.service.is_none() && client.has_ended();
         if has_exited {
             process.start_error = client.take_started().and_then(Result::err);
+            self.failed_starts.extend(process.start_error.as_ref().map(|_| node));
         }
         self.check_panics(format_args!("member {node}"), &panics);
         self.drain_actions(node);
@@ -174,6 +190,10 @@ impl World {
                 Output::MessageStopped(to) => {
                     self.loads.stopped_messages.push((node, self.index(&to), self.now()))
                 }
+                Output::Note(text) if self.has_program() => {
+                    self.clients.notes.push(Note { at: self.schedule.now(), member: node, text })
+                }
+                Output::Note(_) => {}
                 Output::CallBegan => self.loads.calls_made += 1,
                 Output::Called(call) => self.record_call(call),
                 Output::Broadcast(topic, broadcast) => {
@@ -197,12 +217,22 @@ impl World {
         }
     }
 
-    /// Panics if a task of `owner` has, unless that is allowed.
-    pub(crate) fn check_panics(&self, owner: impl fmt::Display, panics: &[String]) {
-        if let Some(first) = panics.first().filter(|_| !self.clients.allows_panics) {
-            let at = self.now().since(Mono::ORIGIN);
-            panic!("seed {}, at {at:?}: a task of {owner} {first}", self.setup.seed);
+    /// Reports the first panic of a task of `owner`: to the runner if there is one, or else by
+    /// panicking, unless that is allowed.
+    pub(crate) fn check_panics(&mut self, owner: impl fmt::Display, panics: &[String]) {
+        let Some(first) = panics.first().filter(|_| !self.clients.allows_panics) else { return };
+        if self.has_program() {
+            let first = Vec::from_iter(first.lines().map(str::trim)).join(" ");
+            return self.clients.panics.push(format!("{owner} {first}"));
         }
+
+        let at = self.now().since(Mono::ORIGIN);
+        panic!("seed {}, at {at:?}: a task of {owner} {first}", self.setup.seed);
+    }
+
+    /// Returns the panics of a scenario's program since the last call.
+    pub(crate) fn take_panics(&mut self) -> Vec<String> {
+        core::mem::take(&mut self.clients.panics)
     }
 
     /// Makes a member run `service` from its next start on, instead of the scenarios' application.

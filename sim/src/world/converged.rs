@@ -50,11 +50,25 @@ impl World {
 
         let mut world = Self::bootstrap(setup);
         world.run_for(START_SPREAD);
-        match world.run_until_condition(JOIN_TIMEOUT, Self::has_converged) {
-            Some(_) => Ok(world),
-            None => {
+
+        // The user's program may take its time to start, or fail to.
+        let failure = |world: &Self| {
+            (0..world.len()).find_map(|node| {
+                Some(format!("member {node} fails to start: {}", world.start_error(node)?))
+            })
+        };
+        let has_converged =
+            |world: &Self| world.running().len() == world.setup.members && world.has_converged();
+        let took = world.run_until_condition(JOIN_TIMEOUT, |world| {
+            has_converged(world) || failure(world).is_some()
+        });
+
+        match (took, failure(&world)) {
+            (_, Some(failure)) => Err(failure),
+            (None, None) => {
                 Err(format!("views did not converge within {JOIN_TIMEOUT:?}:\n{}", world.explain()))
             }
+            (Some(_), None) => Ok(world),
         }
     }
 

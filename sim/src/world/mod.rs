@@ -68,6 +68,8 @@ mod views;
 pub use self::{
     ca::{AdmissionMethod, CaSetup, SimulatedCa},
     call_error::{CallErrorKind, CallFailure},
+    client::Service,
+    clients::Note,
     cpu::Cpu,
     groups::{Groups, SeedEntry},
     interceptor::{AdversaryCtx, AdversaryStats, Interceptor, Message},
@@ -171,6 +173,8 @@ pub struct Setup {
     /// The real CA with which [clients](Stack::Client) enrol, or `None` if they are handed their
     /// certificates.
     pub ca: Option<CaSetup>,
+    /// The user's program, which [clients](Stack::Client) run instead of the scenarios' application.
+    pub program: Option<Service>,
 }
 
 impl Setup {
@@ -202,6 +206,7 @@ impl Setup {
             has_audits: true,
             inbound_links: None,
             ca: None,
+            program: None,
         }
     }
 
@@ -567,6 +572,15 @@ impl World {
     /// Returns the protocol stack that the members run.
     pub fn stack(&self) -> Stack {
         self.setup.stack
+    }
+
+    pub(crate) fn seed(&self) -> u64 {
+        self.setup.seed
+    }
+
+    /// Returns `true` if a scenario's members run the user's program.
+    pub(crate) fn has_program(&self) -> bool {
+        self.setup.program.is_some()
     }
 
     /// Returns the spec from which the CA has created the cluster.

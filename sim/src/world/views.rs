@@ -3,7 +3,7 @@
 use super::World;
 use core::{fmt::Write as _, time::Duration};
 use ifrit_core::{
-    Mono, Notification,
+    Mono, Notification, Protocol,
     view::{MemberView, State},
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -72,10 +72,13 @@ impl World {
 
     fn have_view(&self, observers: &[usize], live: &[usize]) -> bool {
         let Some(first) = observers.first() else { return true };
-        let digest = self.member(*first).view().digest();
+        // A program may run for a while before it starts its member.
+        let view = |node: &usize| self.running_member(*node).map(Protocol::view);
+        let digest = view(first).map(|view| view.digest());
         let is_matching = |node: &usize| {
-            let view = self.member(*node).view();
-            view.joined() && view.live() == live.len() && view.digest() == digest
+            view(node).is_some_and(|view| {
+                view.joined() && view.live() == live.len() && Some(view.digest()) == digest
+            })
         };
         observers.iter().all(is_matching)
             && self.live_view(*first) == live.iter().copied().collect()

@@ -51,6 +51,7 @@ pub(crate) fn trace() -> Trace {
 
 fn header() -> Header {
     Header {
+        has_program: false,
         name: "<b>made</b> & \"up\"".into(),
         path: "my scenarios/made up.toml".into(),
         scenario: "# Shows that <script>alert(1)</script> is text.\n# In two lines.\nformat = 1\n"

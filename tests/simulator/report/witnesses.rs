@@ -66,7 +66,12 @@ fn excused_outage_is_in_the_headline_and_the_chart() {
     assert_eq!((last.view.min, last.wrong, last.excused), (1, 0, 16));
 
     let text = summary(&trace);
-    assert!(text.starts_with("✓ PASS  invariants hold; 16 removals, excused by loss"), "{text}");
+    assert!(
+        text.starts_with(
+            "✓ PASS  invariants hold (7 of 36 not checked); 16 removals, excused by loss"
+        ),
+        "{text}"
+    );
 }
 
 #[test]

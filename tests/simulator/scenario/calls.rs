@@ -104,3 +104,17 @@ fn convergence_is_not_confirmed_without_a_checked_view() {
     let outcome = run("core", &[("1s", limit)], "not_converged = false");
     assert!(unmet(&outcome).contains(&"not_converged"), "{:?}", outcome.violations);
 }
+
+#[test]
+fn sharded_load_meets_a_crashed_owner_with_every_seed() {
+    let load = "[[at]]\nt = '1s'\ndo = { load = { members = { ids = [0, 1, 2, 3, 4, 5, 6] }, for = '4s', interval = '400ms', timeout = '1s' } }";
+    let crash = "[[at]]\nt = '1s'\ndo = { crash = { ids = [7] } }";
+    for seed in 0..6 {
+        let outcome = super::runs::outcome(
+            &format!("members = 8\nstack = 'client'\nuntil = '6s'\n{load}\n{crash}"),
+            seed,
+        );
+        // With the same keys, the senders would all fail, or none.
+        assert!((1..21).contains(&outcome.calls.failed), "seed {seed}: {:?}", outcome.calls);
+    }
+}

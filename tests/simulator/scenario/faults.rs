@@ -108,7 +108,7 @@ fn repeated_entry_that_finds_nobody_does_nothing() {
 }
 
 /// Reads a scenario of four members and 30 s with this fault trace, which runs at speed 60.
-fn with_trace(csv: &str) -> Result<Scenario, String> {
+fn with_trace(csv: impl AsRef<[u8]>) -> Result<Scenario, String> {
     let dir = tempfile::tempdir().unwrap();
     let head = "format = 1\nname = \"x\"\nmembers = 4\nuntil = \"30s\"";
     let text = format!("{head}\n[fault_trace]\nfile = \"faults.csv\"\nspeed = 60");
@@ -142,16 +142,47 @@ fn fault_trace_becomes_timeline_entries() {
 }
 
 #[test]
+fn untidy_fault_trace_gives_the_same_timeline() {
+    let clean = "time,member,event\n0,new,crash\n90.5,db,crash\n120,new,repair\n600,db,repair\n";
+    let utf16 = Vec::from_iter(
+        format!("\u{feff}{}", clean.replace(',', "\t")).encode_utf16().flat_map(u16::to_le_bytes),
+    );
+    let variants: [&[u8]; _] = [
+        b"time,member,event\n90.5,db,crash\n100,db,crash\n120,new,start\n200,db,repair\n600,db,repair\n700,db,repair",
+        b"\xef\xbb\xbfOutages, \"Q3\r\n\r\nTime;Member;Event;Note\r\n;;;\r\n  \r\n90,5;db;CRASH;L\xfcfter\r\n120; new ;Repair\r\n600;db;repair;\"two\nlines\"",
+        &utf16,
+    ];
+    for variant in variants {
+        assert_eq!(
+            with_trace(variant).unwrap().at,
+            with_trace(clean).unwrap().at,
+            "{}",
+            variant.escape_ascii()
+        );
+    }
+    assert!(
+        with_trace(b"time,member,event\n1,k\xf6ln,crash")
+            .unwrap_err()
+            .starts_with("2: this row is not valid UTF-8")
+    );
+}
+
+#[test]
 fn contradictory_fault_trace_is_reported_with_its_line() {
     for (rows, error) in [
-        ("1,0,crash\n2,0,crash", "3: `0` crashes, but is already down"),
-        ("1,0,repair", "2: `0` restarts, but is not down"),
+        ("1,0,crash,\"disk\n2,1,crash,fan", "2: a quote in this row is not closed"),
+        ("1,0,crash,\"disk\n2,1,crash,\"fan", "2: a quote in this row is not closed"),
+        ("1,0,crash\r\n\r\n2,1,crash,\"fan", "4: a quote in this row is not closed"),
+        (
+            "\"1,500\",0,crash",
+            "2: the comma in `1,500` may separate thousands or decimals: write a plain number",
+        ),
         ("1,4,crash", "2: `4` needs more than the scenario's 4 members"),
-        ("1,0,melt", "2: unknown event `melt`; expected crash, or restart or repair"),
+        ("1,0,melt", "2: unknown event `melt`; expected crash, or repair, restart or start"),
         ("-1,0,crash", "2: `-1` is not a time since the start, such as 12.5 or 3h"),
         ("1h,0,crash", "0: has no event before the scenario's end: raise `until` or `speed`"),
     ] {
-        assert_eq!(with_trace(&format!("time,member,event\n{rows}")).unwrap_err(), error);
+        assert_eq!(with_trace(format!("time,member,event\n{rows}")).unwrap_err(), error);
     }
     assert!(with_trace("1,0,crash").unwrap_err().starts_with("1: the header must name"));
 }

@@ -6,6 +6,8 @@ mod extremes;
 mod faults;
 mod features;
 mod format;
+mod premises;
+mod programs;
 mod runs;
 mod shrink;
 

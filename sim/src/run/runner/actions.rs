@@ -42,8 +42,8 @@ impl Runner<'_> {
             _ => self.pool(),
         };
 
-        // A member of the real CA may still be waiting for its first certificate.
-        let launched = if self.has_ca() { self.next_newcomer } else { 0 };
+        // A member may still be waiting for its first certificate, or for its program.
+        let launched = if self.has_free_processes() { self.next_newcomer } else { 0 };
         let has_joined = |member: &usize| {
             *member < launched || facts.get(*member).is_some_and(|it| it.started.is_some())
         };
@@ -349,8 +349,7 @@ impl Runner<'_> {
 
     /// Returns `true` if the member has crashed, or has left and its process has ended.
     fn has_exited(&self, member: usize) -> bool {
-        if self.has_ca() {
-            // A process may run for a long time before its member starts.
+        if self.has_free_processes() {
             return member < self.next_newcomer && !self.state.world.has_process(member);
         }
 
@@ -467,6 +466,7 @@ impl Runner<'_> {
         self.state.world.start(member);
         match self.state.world.running_member(member) {
             Some(_) => self.on_started(member, now),
+            None if self.state.world.has_process(member) => {}
             None => self.on_failed_start(member, now),
         }
     }

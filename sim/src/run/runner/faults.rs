@@ -102,6 +102,13 @@ impl Runner<'_> {
             (FaultKind::Outage, "links.bandwidth", links.bandwidth.is_some_and(is_narrow)),
             (FaultKind::Outage, "site", sites == Sites::TooNarrow),
             (FaultKind::NarrowLink, "site", sites == Sites::Narrow),
+            // Nothing says how much the user's program sends.
+            (FaultKind::Workload, "program", world.has_program()),
+            (
+                FaultKind::Overload,
+                "program",
+                world.has_program() && self.limited_links().next().is_some(),
+            ),
             (FaultKind::Impairment, "links.inbound_limit", links.inbound_limit.is_some()),
             (FaultKind::LateResponses, "latency", self.delays_responses()),
             (FaultKind::Attack, "adversary", adversary.iter().any(is_attacking)),
@@ -179,7 +186,11 @@ impl Runner<'_> {
 
     /// Logs an action, which has affected `groups`.
     pub(super) fn log_action(&mut self, action: &ScenarioAction, groups: &[Vec<usize>]) {
-        let name = action.name();
+        let name = match action {
+            ScenarioAction::Ca(action) => action.into(),
+            ScenarioAction::Disk(action) => action.into(),
+            _ => action.name(),
+        };
         let callers = groups.first().map_or(0, Vec::len) as f64;
         let pairs = groups.iter().map(Vec::len).product::<usize>() as f64;
         let everybody = self.state.world.len() as f64;
@@ -222,15 +233,11 @@ impl Runner<'_> {
             ScenarioAction::Sever(_) => self.log(FaultKind::Severed, name, Duration::ZERO),
             // The bounds are those of the first patience.
             ScenarioAction::Ca(CaAction::Timing { .. }) => {
-                self.log(FaultKind::Identity, "ca.timing", Duration::MAX)
+                self.log(FaultKind::Identity, name, Duration::MAX)
             }
-            ScenarioAction::Ca(CaAction::Rotate { .. }) => {
-                self.log(FaultKind::Identity, "ca.rotate", Duration::ZERO)
-            }
-            ScenarioAction::Disk(DiskAction::Restore(_)) => {
-                self.log(FaultKind::Identity, "disk.restore", Duration::ZERO)
-            }
-            ScenarioAction::Sleep(_) => self.log(FaultKind::Identity, name, Duration::ZERO),
+            ScenarioAction::Ca(CaAction::Rotate { .. })
+            | ScenarioAction::Disk(DiskAction::Restore(_))
+            | ScenarioAction::Sleep(_) => self.log(FaultKind::Identity, name, Duration::ZERO),
             _ => {}
         }
     }

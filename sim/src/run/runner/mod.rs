@@ -35,7 +35,7 @@ use crate::{
         preset_name,
     },
     world::{
-        Observation, World,
+        Observation, Service, Setup, World,
         queue::Queue,
         snapshot::{FaultKind, GroundTruth, Views, WorldSnapshot},
     },
@@ -44,6 +44,8 @@ use core::time::Duration;
 use ifrit_core::{Mono, Notification, params::Params};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Name of the violation for the first panic of the user's program.
+const PANIC: &str = "panic";
 /// Interval at which invariants inspect the whole world.
 const SECOND: Duration = Duration::from_secs(1);
 /// Offset added to a timeline entry's index to key its random decisions. Lower keys belong to
@@ -130,14 +132,15 @@ pub(crate) struct Runner<'a> {
 }
 
 impl<'a> Runner<'a> {
-    pub(super) fn new(
+    pub(crate) fn new(
         scenario: &'a Scenario,
         seed: u64,
+        program: Option<Service>,
         options: Options<'a>,
     ) -> Result<Self, Error> {
         let meter = Meter::start();
         let newcomers = Timeline::new(scenario, CounterRng::new(seed)).newcomers();
-        let world = scenario.world(seed, newcomers)?;
+        let world = scenario.world(Setup { program, ..scenario.setup(seed, newcomers) })?;
 
         let checks = Checks::new(scenario.ca.is_some());
         Ok(Self { meter, checks, ..Self::unchecked(scenario, seed, world, options)? })
@@ -290,7 +293,8 @@ impl<'a> Runner<'a> {
         Ok(())
     }
 
-    pub(super) fn run(mut self) -> Result<Outcome, Error> {
+    /// Runs the whole scenario. Also returns the world, which a test may go on using.
+    pub(crate) fn run(mut self) -> Result<(Outcome, World), Error> {
         self.run_until(self.origin + self.scenario.until)?;
         Ok(self.finish())
     }
@@ -352,9 +356,26 @@ impl<'a> Runner<'a> {
         }
     }
 
+    /// Passes on the notes and the panics of the user's program.
+    fn follow_program(&mut self) {
+        for note in core::mem::take(&mut self.state.world.clients.notes) {
+            self.options.tell(|listener| listener.on_note(&self.state.snapshot(), &note));
+        }
+
+        let is_first = self.checks.violations.iter().all(|violation| violation.invariant != PANIC);
+        if let Some(panic) = self.state.world.take_panics().into_iter().next().filter(|_| is_first)
+        {
+            let at = self.state.world.now().since(self.origin);
+            let violation = Violation::new(PANIC, at, Finding::new(None, panic));
+            self.witnesses.on_violation(&violation);
+            self.checks.violations.push(violation);
+        }
+    }
+
     /// Processes the notifications that applications have received.
     fn take_notices(&mut self) {
         self.follow_processes();
+        self.follow_program();
         self.take_crashed_adversaries();
         self.record_saturation();
         self.report_steps();
@@ -522,6 +543,7 @@ impl<'a> Runner<'a> {
 
     fn every_second(&mut self) {
         self.supervise();
+        self.follow_program();
         self.messages.resume_all(&mut self.state.world);
         self.take_crashed_adversaries();
         self.log_faults();
@@ -641,7 +663,7 @@ impl<'a> Runner<'a> {
         self.witnesses.on_end(&snapshot, &self.expected, usage);
     }
 
-    fn finish(mut self) -> Outcome {
+    fn finish(mut self) -> (Outcome, World) {
         self.every_second();
         self.check(Occasion::End);
         let mut unchecked = self.checks.unchecked(&self.state.snapshot());
@@ -745,7 +767,7 @@ impl<'a> Runner<'a> {
         );
         self.report_witnesses();
         self.options.tell(|listener| listener.on_end(&self.state.snapshot(), &checks));
-        outcome.seal(self.state.world.digest())
+        (outcome.seal(self.state.world.digest()), self.state.world)
     }
 }
 

@@ -50,6 +50,11 @@ impl Runner<'_> {
         self.scenario.ca.is_some()
     }
 
+    /// Returns `true` if a member may start long after its process, and stop by itself.
+    pub(super) fn has_free_processes(&self) -> bool {
+        self.has_ca() || self.state.world.has_program()
+    }
+
     fn ca(&mut self) -> &mut SimulatedCa {
         self.state.world.ca_mut().expect("the scenario has been validated")
     }
@@ -89,20 +94,28 @@ impl Runner<'_> {
             }
         }
 
-        for member in 0..self.state.truth.ledger.members.len() {
+        if !self.has_free_processes() {
+            return;
+        }
+        for member in 0..self.state.world.len() {
             let fact = self.state.truth.facts[member];
             let view = self.state.world.running_member(member).map(|real| real.view());
             let Some((id, expires)) =
                 view.map(|view| (view.me(), view.own_certificate().not_after))
             else {
-                if fact.is_running() && !self.leavers.contains(&member) {
+                let world = &self.state.world;
+                let is_starting =
+                    !self.has_ca() && (world.has_process(member) || world.uptime(member).is_zero());
+                if fact.is_running() && !is_starting && !self.leavers.contains(&member) {
                     self.on_exit(member, now);
                     self.refresh_views();
                 }
                 continue;
             };
 
-            self.on_identity(member, id, expires);
+            if self.has_ca() {
+                self.on_identity(member, id, expires);
+            }
             if !fact.is_running() {
                 self.on_started(member, now);
                 self.refresh_views();

@@ -6,10 +6,7 @@
 
 use super::{Entry, PeerState, Playback, ViewLog};
 use crate::{numbers, trace::Narrator};
-use ifrit_core::{
-    MemberId, Mono, Notification,
-    view::{State, View},
-};
+use ifrit_core::{MemberId, Mono, Notification, view::View};
 use ifrit_node::{Event, internals::escaped};
 use std::collections::{BTreeMap, HashMap};
 
@@ -163,20 +160,30 @@ impl PlaybackBuilder {
         let Observer { index, ref view, now, at_ms, roster } = *observer;
         let subject = event.member().map_or_else(|| view.me(), |member| member.id);
         let Some(member) = roster.index(&subject) else { return };
-        let Some(row) = self.rows.get_mut(&index) else { return };
-        let (Some(narrator), Some(log)) = (&row.narrator, row.logs.last_mut()) else { return };
+        let Some(narrator) = self.narrator(index) else { return };
 
         let mut lines = vec![event.kind().to_owned(), roster.describe(event)];
         lines.extend(narrator.details(event, view, now, &|id| roster.name(id)));
-        let (texts, bytes) = self.texts.intern(lines.iter().map(|line| escaped(line)));
 
         let state = peer_state(subject, view, narrator);
         let accuser = event.evidence().and_then(|evidence| roster.index(&evidence.accuser));
-        log.entries.push(Entry { at_ms, member, state, accuser, texts });
+        self.push(index, Entry { at_ms, member, state, accuser, texts: Vec::new() }, &lines);
+    }
+
+    /// Adds an entry to an observer's current log, if it has one. `lines` become the entry's texts.
+    pub fn push(&mut self, observer: usize, entry: Entry, lines: &[String]) {
+        let Some(row) = self.rows.get_mut(&observer).filter(|row| row.narrator.is_some()) else {
+            return;
+        };
+        let Some(log) = row.logs.last_mut() else { return };
+
+        let (texts, bytes) = self.texts.intern(lines.iter().map(|line| escaped(line)));
+        let at_ms = log.entries.last().map_or(log.from_ms, |last| last.at_ms).max(entry.at_ms);
+        log.entries.push(Entry { at_ms, texts, ..entry });
         row.bytes += bytes;
         self.bytes += bytes;
 
-        self.enforce_limit(index, at_ms);
+        self.enforce_limit(observer, at_ms);
     }
 
     /// Makes room after the row of `observer` has grown.
@@ -226,15 +233,7 @@ impl PlaybackBuilder {
 fn peer_state(id: MemberId, view: &View<'_>, narrator: &Narrator) -> PeerState {
     // The subject of an event is missing from the view only once it has expired.
     let Some(member) = view.member(&id) else { return PeerState::Left };
-    match member.state {
-        State::Live | State::Accused if narrator.is_unreachable(id) => PeerState::Unreachable,
-        State::Accused => PeerState::Accused,
-        State::Live if member.is_draining => PeerState::Draining,
-        State::Live => PeerState::Live,
-        State::Down => PeerState::Down,
-        State::Left | State::Expired | State::Revoked => PeerState::Left,
-        State::Remembered => PeerState::Unknown,
-    }
+    PeerState::of(member.state, member.is_draining, narrator.is_unreachable(id))
 }
 
 /// Strings, each stored once.

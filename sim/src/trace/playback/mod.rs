@@ -20,6 +20,7 @@ use crate::{
     run::Operation,
     world::{CallErrorKind, Groups},
 };
+use ifrit_core::view::State;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use strum::Display;
@@ -115,6 +116,19 @@ pub enum PeerState {
 }
 
 impl PeerState {
+    /// Returns how a member appears that has this state in the observer's view.
+    pub fn of(state: State, is_draining: bool, is_unreachable: bool) -> Self {
+        match state {
+            State::Live | State::Accused if is_unreachable => Self::Unreachable,
+            State::Accused => Self::Accused,
+            State::Live if is_draining => Self::Draining,
+            State::Live => Self::Live,
+            State::Down => Self::Down,
+            State::Left | State::Expired | State::Revoked => Self::Left,
+            State::Remembered => Self::Unknown,
+        }
+    }
+
     /// Returns `true` if the observer's application lists the member.
     pub fn is_live(self) -> bool {
         matches!(self, Self::Live | Self::Draining | Self::Accused | Self::Unreachable)

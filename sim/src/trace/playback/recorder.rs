@@ -1,11 +1,14 @@
 //! Records the playback of a simulated run.
 
-use super::{Life, Observer, Playback, PlaybackBuilder, Roster, Status, failures::FailureLog};
+use super::{
+    Entry, Life, Observer, PeerState, Playback, PlaybackBuilder, Roster, Status,
+    failures::FailureLog,
+};
 use crate::{
     run::{Completion, Expected, Listener},
     scenario::{Adversary, ScenarioAction},
     trace::Numbering,
-    world::{Groups, MemberFacts, Observation, WorldSnapshot},
+    world::{Groups, MemberFacts, Note, Observation, WorldSnapshot},
 };
 use ifrit_core::{MemberId, Mono};
 use ifrit_node::Event;
@@ -132,6 +135,19 @@ impl Listener for PlaybackRecorder {
         self.observe(snapshot, observation.observer, |builder, observer| {
             builder.notify(observer, &observation.notice)
         });
+    }
+
+    fn on_note(&mut self, snapshot: &WorldSnapshot<'_>, note: &Note) {
+        self.follow(snapshot, note.member);
+        let lines = ["note".to_owned(), note.text.clone()];
+        let entry = Entry {
+            at_ms: self.millis(note.at),
+            member: note.member,
+            state: PeerState::Live,
+            accuser: None,
+            texts: Vec::new(),
+        };
+        self.builder.push(note.member, entry, &lines);
     }
 
     fn on_completion(&mut self, completion: &Completion) {

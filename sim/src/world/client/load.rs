@@ -110,7 +110,8 @@ impl ClientProcess {
                 let Some(client) = await_join(index, &load, &time, started, until).await else {
                     return;
                 };
-                let key = (number as u64) << 32;
+                // Each sender has a flow of its own.
+                let key = [index as u64, number as u64, 0];
                 let caller = Loop { flow: index, load, to, body, time, key, watch: None, client };
                 caller.run(until).await
             });
@@ -155,8 +156,8 @@ struct Loop {
     to: Option<MemberId>,
     body: Bytes,
     time: Virtual,
-    /// The key of the latest call.
-    key: u64,
+    /// The key of the latest call: the flow, the loop and a counter.
+    key: [u64; 3],
     watch: Option<(Watch, Snapshot)>,
     client: Client,
 }
@@ -185,8 +186,8 @@ impl Loop {
 
     /// Returns the recipient of the next call, if the sender sees it as live.
     async fn find_recipient(&mut self) -> Option<Member> {
-        self.key += 1;
-        let key = self.key.to_be_bytes();
+        self.key[2] += 1;
+        let key = self.key.map(u64::to_be_bytes).concat();
 
         match (self.to, self.load.route) {
             _ if self.load.call == CallKind::Broadcast => None,

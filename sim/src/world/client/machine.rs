@@ -231,6 +231,7 @@ pub(in crate::world) enum Output {
     Greeted(u64, Result<(), String>),
     Called(Call),
     CallBegan,
+    Note(String),
     /// Something has arrived on the topic of a load with this number.
     Broadcast(u8, ifrit_driver::Broadcast),
     /// A message to this member has failed, because its sender is stopping.

@@ -43,7 +43,7 @@ pub(crate) type Started = Result<(Client, Box<dyn Any + Send>), String>;
 
 /// A function that configures and starts a member, with its types erased.
 #[derive(Clone)]
-pub(crate) struct Service(Rc<dyn Fn(Builder<Virtual>) -> BoxFuture<'static, Started>>);
+pub struct Service(Rc<dyn Fn(Builder<Virtual>) -> BoxFuture<'static, Started>>);
 
 impl Service {
     pub(crate) fn new<F, Fut, T, E>(start: F) -> Self

@@ -24,6 +24,9 @@ use std::{
 /// This varies the outcome of races, as on real machines.
 const YIELD_PPM: u32 = 250_000;
 
+/// Number of characters that are kept of a note, so that one cannot fill the page.
+const NOTE_MAX: usize = 500;
+
 /// The runtime of a simulated member.
 #[derive(Clone, Debug)]
 pub struct Virtual {
@@ -118,6 +121,10 @@ impl Runtime for Virtual {
 
     fn host(&self) -> Arc<dyn Host> {
         Arc::clone(&self.host)
+    }
+
+    fn note(&self, text: &str) {
+        self.machine.output(Output::Note(text.chars().take(NOTE_MAX).collect()));
     }
 
     fn inspect(&self, node: &mut Node) -> Option<NodeSlot> {

@@ -16,7 +16,7 @@ use ifrit_driver::{
     Broadcast, Broadcasts, Builder, Bytes, Client, Handlers,
     error::{CallError, StartError},
 };
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, rc::Rc, sync::Arc, time::Duration};
 
 /// The body of a greeting. It is shorter than the messages of scenarios.
 pub(in crate::world) const GREETING: &[u8] = b"greet\0";
@@ -29,8 +29,17 @@ const BROADCAST_TIMEOUT: Duration = Duration::from_secs(10);
 /// the order of waiting callers is checked too.
 const UNSENT_MAX: usize = 4 * ifrit_driver::internals::CALLS_MAX;
 
-pub(in crate::world) fn service() -> Service {
-    Service::new(|builder| async { start(builder).await.map(|client| (client, ())) })
+/// Returns what a scenario's clients run: the user's `program`, or else this application.
+pub(in crate::world) fn service(program: Option<Service>) -> Service {
+    let own = || Service::new(|builder| async { start(builder).await.map(|client| (client, ())) });
+    let service = program.unwrap_or_else(own);
+
+    Service(Rc::new(move |builder| {
+        // A member with a CA waits for the end of transient errors, as the agent does.
+        let has_ca = !lock(&builder.runtime().machine.shared.ca).machines.is_empty();
+        let builder = load::add_handlers(builder);
+        service.start(if has_ca { builder.retry_start(|_| {}) } else { builder })
+    }))
 }
 
 /// Starts a member that reports the messages that it receives, and responds to greetings.
@@ -51,11 +60,7 @@ async fn start(builder: Builder<Virtual>) -> Result<Client, StartError> {
             }
             Ok(stream.finish().await?)
         });
-    let builder = load::add_handlers(builder.handlers(handlers));
-
-    // A member with a CA waits for the end of transient errors, as the agent does.
-    let has_ca = !lock(&builder.runtime().machine.shared.ca).machines.is_empty();
-    if has_ca { builder.retry_start(|_| {}).start().await } else { builder.start().await }
+    builder.handlers(handlers).start().await
 }
 
 /// Returns the ids of the owners of some keys.

@@ -1,12 +1,17 @@
 //! Runs simulations concurrently, each in its own process, and reports the results in order.
 
 use super::{CommandResult, output, progress::Progress};
-use ifrit_sim::{Outcome, run_command, scenario::Setting};
+use ifrit_sim::{
+    Outcome, run_command,
+    scenario::{Inputs, Setting},
+};
 use std::{
     collections::BTreeMap,
+    io::{self, Write},
     path::PathBuf,
-    process::{Command, Output},
+    process::{Command, Output, Stdio},
     sync::{
+        Arc,
         atomic::{AtomicUsize, Ordering},
         mpsc,
     },
@@ -18,6 +23,19 @@ pub(super) struct Job {
     pub(super) file: PathBuf,
     pub(super) seed: u64,
     pub(super) settings: Vec<Setting>,
+    /// The [encoded](encode) files as the parent has read them. They may have changed since.
+    pub(super) inputs: Arc<[u8]>,
+}
+
+pub(super) fn encode(inputs: &Inputs) -> Result<Arc<[u8]>, String> {
+    postcard::to_vec(inputs).map(Arc::from).map_err(|_| "the files' names must be UTF-8".into())
+}
+
+/// Reads what the parent of a job has sent.
+pub(super) fn receive_inputs() -> Result<Inputs, String> {
+    let mut bytes = Vec::new();
+    io::copy(&mut io::stdin(), &mut bytes).map_err(|error| error.to_string())?;
+    postcard::from_bytes(&bytes).map_err(|error| error.to_string())
 }
 
 /// The reason why a job has no result.
@@ -62,7 +80,13 @@ impl Job {
         }
 
         // Force colours. They are stripped later if the summary is written to a file.
-        command.env("CLICOLOR_FORCE", "1").output().map_err(abnormal)
+        command.env("CLICOLOR_FORCE", "1").arg("--inputs-on-stdin");
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+
+        // The child reads all of this before it writes. If it fails earlier, its output says why.
+        let mut child = command.spawn().map_err(abnormal)?;
+        _ = child.stdin.take().expect("stdin is piped").write_all(&self.inputs);
+        child.wait_with_output().map_err(abnormal)
     }
 }
 
@@ -107,13 +131,13 @@ impl Tally {
 }
 
 /// Executes all jobs with `run`, at most `concurrency` at a time, and calls `report` for each
-/// result in order.
+/// result in order, until that fails.
 pub(super) fn run<T: Send>(
     jobs: &[Job],
     concurrency: usize,
     run: impl Fn(&Job) -> T + Sync,
-    mut report: impl FnMut(&Job, T),
-) {
+    mut report: impl FnMut(&Job, T) -> Result<(), String>,
+) -> Result<(), String> {
     let progress = Progress::new(Some(jobs.len() as u64), "runs");
     let next = AtomicUsize::new(0);
     let concurrency = concurrency.clamp(1, jobs.len().max(1));
@@ -142,11 +166,12 @@ pub(super) fn run<T: Send>(
             progress.inc();
             finished.insert(i, outcome);
             while let Some(outcome) = finished.remove(&next_in_order) {
-                progress.suspend(|| report(&jobs[next_in_order], outcome));
+                progress.suspend(|| report(&jobs[next_in_order], outcome))?;
                 next_in_order += 1;
             }
         }
-    });
+        Ok(())
+    })
 }
 
 /// Claims the next job that no thread has started, and returns it with its index.

@@ -2,10 +2,23 @@
 
 use ifrit_node::internals::{escaped, is_unprintable};
 use serde::Serialize;
+use std::io::{ErrorKind, Write};
+
+/// Prints text that is already escaped, and may have colours. Exits if that fails.
+pub(super) fn styled(text: &str) {
+    match anstream::stdout().write_all(text.as_bytes()) {
+        // A reader such as `head` has seen enough, but the files must still be written.
+        Err(failure) if failure.kind() != ErrorKind::BrokenPipe => {
+            error(&format!("standard output: {failure}"));
+            std::process::exit(2);
+        }
+        _ => {}
+    }
+}
 
 /// Prints one line on standard output.
 pub(super) fn line(text: &str) {
-    anstream::println!("{}", escaped(text));
+    styled(&(escaped(text) + "\n"));
 }
 
 /// Prints a text of several lines on standard output.
@@ -21,10 +34,14 @@ pub(super) fn json(value: &impl Serialize) {
         false => String::from(c),
     };
     let text = serde_json::to_string(value).expect("plain data always serialises");
-    anstream::println!("{}", String::from_iter(text.chars().map(escape)));
+    styled(&(String::from_iter(text.chars().map(escape)) + "\n"));
 }
 
 /// Prints an error on standard error.
 pub(crate) fn error(text: &str) {
-    anstream::eprintln!("error: {}", Vec::from_iter(text.lines().map(escaped)).join("\n"));
+    _ = writeln!(
+        anstream::stderr(),
+        "error: {}",
+        Vec::from_iter(text.lines().map(escaped)).join("\n")
+    );
 }

@@ -3,24 +3,22 @@
 use super::{
     CommandResult, output,
     settings::Settings,
-    timeline::{self, Selection, SimulationTimeline},
+    timeline::{self, Recording, Selection, SimulationTimeline},
 };
-use ifrit_core::recorder::{self, Ended, ReplayError, Replayed};
-use ifrit_node::{internals::escaped, pki::RingVerifier};
+use ifrit_core::recorder::{Ended, ReplayError, Replayed};
+use ifrit_node::internals::escaped;
 use ifrit_sim::{
     Listener, Options, Scenario,
     trace::{self, ReplayResult, Trace},
 };
-use std::{
-    path::{Path, PathBuf},
-    sync::Arc,
-};
+use std::path::{Path, PathBuf};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
   ifrit-sim replay member.trace
   ifrit-sim replay member.trace --timeline
+  ifrit-sim replay member.trace.timeline --timeline
   ifrit-sim replay web-1.trace web-2.trace --from 12:00:00
   ifrit-sim replay friday.ftrace --member 3
   ifrit-sim replay member.trace --member web-3 --from 60s --until 70s --steps
@@ -65,8 +63,8 @@ pub(crate) fn run(args: &Args) -> CommandResult {
         ));
     }
 
-    match contents.iter().position(|bytes| !bytes.starts_with(&recorder::MAGIC)) {
-        None => replay_members(args, &contents),
+    match contents.iter().position(|bytes| !timeline::is_recording(bytes)) {
+        None => replay_members(args, &timeline::recordings(&args.files, contents)?),
         Some(_) if contents.len() == 1 => replay_simulation(args, &contents[0]),
         Some(index) => Err(about(&args.files[index], "only members' recordings can be merged")),
     }
@@ -94,19 +92,17 @@ fn replay_simulation(args: &Args, bytes: &[u8]) -> CommandResult {
     Ok(print_simulation_result(args, &trace, &repeated))
 }
 
-fn replay_members(args: &Args, recordings: &[Vec<u8>]) -> CommandResult {
+fn replay_members(args: &Args, recordings: &[Recording]) -> CommandResult {
     let wants_timeline = args.selection.wants_timeline();
     let results = if wants_timeline {
         timeline::print(recordings, &args.selection, args.json)?
     } else {
-        recordings
-            .iter()
-            .map(|recording| recorder::replay(recording, Arc::new(RingVerifier)))
-            .collect()
+        recordings.iter().map(|recording| recording.replay(|_| {})).collect()
     };
 
     let mut is_equal = true;
-    for (file, result) in args.files.iter().zip(results) {
+    for (Recording { file, .. }, result) in recordings.iter().zip(results) {
+        let Some(result) = result else { continue };
         is_equal &= print_member_result(args, file, result).map_err(|error| about(file, error))?;
     }
     if !wants_timeline && !args.json {

@@ -6,9 +6,9 @@ use super::{
     output,
     replay::{about, describe_end},
     settings::Settings,
-    timeline::{self, Recorded},
+    timeline::{self, Recorded, Recording},
 };
-use ifrit_core::recorder::{MAGIC, ReplayError};
+use ifrit_core::recorder::ReplayError;
 use ifrit_node::internals::escaped;
 use ifrit_sim::{scenario::Scenario, trace::Trace};
 use std::{fs, path::PathBuf};
@@ -58,8 +58,8 @@ pub(crate) fn run(args: &Args) -> CommandResult {
         return Err(about(first, "this is not a scenario, so --seed and --set do not apply"));
     }
 
-    match contents.iter().position(|bytes| !bytes.starts_with(&MAGIC)) {
-        None => report_recordings(args, &contents),
+    match contents.iter().position(|bytes| !timeline::is_recording(bytes)) {
+        None => report_recordings(args, &timeline::recordings(&args.files, contents)?),
         Some(_) if contents.len() == 1 => {
             let text = std::str::from_utf8(&contents[0]).map_err(|error| about(first, error))?;
             let trace = Trace::read(text).map_err(|error| about(first, error))?;
@@ -70,29 +70,30 @@ pub(crate) fn run(args: &Args) -> CommandResult {
     }
 }
 
-fn report_recordings(args: &Args, recordings: &[Vec<u8>]) -> CommandResult {
+fn report_recordings(args: &Args, recordings: &[Recording]) -> CommandResult {
     let Recorded { playback, start, results } = timeline::playback(recordings);
 
     let mut sources = Vec::new();
-    for (file, result) in args.files.iter().zip(&results) {
+    for (Recording { file, .. }, result) in recordings.iter().zip(&results) {
         let ending = match result {
-            Ok(replayed) => describe_end(replayed.ended),
+            None => "a stored timeline",
+            Some(Ok(replayed)) => describe_end(replayed.ended),
             // The difference may quote a payload, so it stays out of the page.
-            Err(ReplayError::Differs(_)) => {
-                let ending = "the replay differs from the recording, so the page shows only the part before that";
-                output::error(&about(
-                    file,
-                    format!("{ending}; `ifrit-sim replay` shows the difference"),
-                ));
-                ending
+            Some(Err(ReplayError::Differs(_))) => "the replay differs from the recording",
+            Some(Err(ReplayError::Damaged { inputs: 1.., .. })) => {
+                "the recording is damaged after some point"
             }
-            Err(error) => return Err(about(file, error)),
+            Some(Err(error)) => return Err(about(file, error)),
         };
+        if let Some(Err(_)) = result {
+            output::error(&about(file, format!("{ending}; `ifrit-sim replay` shows where")));
+        }
         sources.push(escaped(&about(file, ending)));
     }
+    sources.dedup();
 
     let start = humantime::format_rfc3339_millis(start).to_string();
     let page = ifrit_sim::recordings_page(&playback, &start, &sources);
     save(&args.out, |out| out.write_all(page.as_bytes()))?;
-    Ok(results.iter().all(Result::is_ok))
+    Ok(results.iter().flatten().all(Result::is_ok))
 }

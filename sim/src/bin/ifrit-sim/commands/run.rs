@@ -9,7 +9,11 @@ use super::{
     settings::Settings,
     timeline::{Selection, SimulationTimeline},
 };
-use ifrit_sim::{Listener, Options, Outcome, scenario::Scenario, trace::TraceRecorder};
+use ifrit_sim::{
+    Listener, Options, Outcome,
+    scenario::{Inputs, Scenario},
+    trace::TraceRecorder,
+};
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Default, clap::Args)]
@@ -33,6 +37,9 @@ pub(crate) struct Args {
     /// Write an HTML page that replays the run (one seed only)
     #[arg(long, value_name = "OUT.html")]
     pub(super) report: Option<PathBuf>,
+    /// Take the files' contents from standard input, where a parent process writes them
+    #[arg(long, hide = true)]
+    pub(super) inputs_on_stdin: bool,
     #[command(flatten)]
     pub(super) selection: Selection,
 }
@@ -44,8 +51,9 @@ pub(super) fn is_scenario(path: &Path) -> bool {
 }
 
 pub(crate) fn run(args: &Args) -> CommandResult {
-    let scenario =
-        Scenario::read_with(&args.file, &args.settings.all()).map_err(|error| error.to_string())?;
+    let mut inputs = if args.inputs_on_stdin { jobs::receive_inputs()? } else { Inputs::default() };
+    let scenario = Scenario::read_from(&mut inputs, &args.file, &args.settings.all())
+        .map_err(|error| error.to_string())?;
     check_outputs(&scenario, [&args.trace, &args.report])?;
 
     match (args.seed, &scenario.seeds[..]) {
@@ -53,7 +61,7 @@ pub(crate) fn run(args: &Args) -> CommandResult {
         (None, _) if args.trace.is_some() || args.report.is_some() || args.selection.wants_timeline() => {
             Err("the scenario has several seeds, but a trace, report or timeline covers a single run: select one with --seed".into())
         }
-        (None, seeds) => run_each(args, seeds),
+        (None, seeds) => run_each(args, seeds, &inputs),
     }
 }
 
@@ -87,7 +95,7 @@ fn run_in_process(args: &Args, scenario: &Scenario, seed: u64) -> CommandResult 
     let Some(recorder) = recorder else { return Ok(outcome.passed()) };
     let trace = recorder.finish(outcome);
     if !args.json {
-        anstream::print!("{}", ifrit_sim::report_summary(&trace));
+        output::styled(&ifrit_sim::report_summary(&trace));
     }
 
     if let Some(file) = &args.trace {
@@ -99,21 +107,28 @@ fn run_in_process(args: &Args, scenario: &Scenario, seed: u64) -> CommandResult 
     Ok(trace.outcome.passed())
 }
 
-fn run_each(args: &Args, seeds: &[u64]) -> CommandResult {
-    let job =
-        |seed: &u64| Job { file: args.file.clone(), seed: *seed, settings: args.settings.all() };
+fn run_each(args: &Args, seeds: &[u64], inputs: &Inputs) -> CommandResult {
+    let inputs = jobs::encode(inputs)?;
+    let job = |seed: &u64| Job {
+        file: args.file.clone(),
+        seed: *seed,
+        settings: args.settings.all(),
+        inputs: inputs.clone(),
+    };
     let runs: Vec<_> = seeds.iter().map(job).collect();
 
     let mut tally = Tally::default();
     if args.json {
         jobs::run(&runs, args.jobs, Job::outcome, |job, result| {
             tally.add(job, result.inspect(output::json).as_ref().map(Outcome::passed));
-        });
+            Ok(())
+        })?;
     } else {
         jobs::run(&runs, args.jobs, Job::summary, |job, result| {
-            let result = result.inspect(|(summary, _)| anstream::println!("{summary}"));
+            let result = result.inspect(|(summary, _)| output::styled(&format!("{summary}\n")));
             tally.add(job, result.as_ref().map(|(_, has_passed)| *has_passed));
-        });
+            Ok(())
+        })?;
     }
     tally.finish()
 }

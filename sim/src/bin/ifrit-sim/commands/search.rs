@@ -1,7 +1,6 @@
 //! `search`: searches for attacks that break a guarantee, and writes them as scenarios.
 
-use super::{CommandResult, file::save, progress::Progress};
-use anstream::println;
+use super::{CommandResult, file::save, output, progress::Progress};
 use ifrit_sim::search::{Exclude, Search};
 use serde::Serialize;
 use std::{
@@ -130,12 +129,12 @@ pub(crate) fn run(args: &Args) -> CommandResult {
     let summary =
         Summary { runs: runs.load(Relaxed), seconds: started.elapsed().as_secs_f64(), finds };
     if args.json {
-        println!("{}", line(&summary));
+        output::line(&line(&summary));
     } else {
-        println!(
+        output::lines(&format!(
             "{} runs in {:.0} s: {} attacks found",
             summary.runs, summary.seconds, summary.finds
-        );
+        ));
     }
     Ok(finds == 0)
 }
@@ -178,12 +177,12 @@ fn save_and_print(args: &Args, mut found: Counterexample) -> Result<(), String> 
 
     let Counterexample { seed, runs, seconds, harm, file, .. } = &found;
     if args.json {
-        println!("{}", line(&found));
+        output::line(&line(&found));
     } else {
-        println!(
+        output::lines(&format!(
             "A guarantee was broken (seed {seed}, after {runs} runs and {seconds:.1} s): {harm}"
-        );
-        println!("  reproduce: ifrit-sim run {}\n", file.display());
+        ));
+        output::lines(&format!("  reproduce: ifrit-sim run {}\n", file.display()));
     }
     Ok(())
 }

@@ -2,15 +2,16 @@
 
 use super::{
     CommandResult,
-    jobs::{Job, JobError},
+    file::save,
+    jobs::{self, Job, JobError},
     output,
     progress::Progress,
     settings::Settings,
 };
 use ifrit_node::internals::escaped;
 use ifrit_sim::{
-    NOT_EXERCISED, Violation, run_command,
-    scenario::{Failures, Scenario, ShrinkResult, shrink},
+    run_command,
+    scenario::{Failures, Inputs, Scenario, ShrinkResult, shrink},
 };
 use std::path::{Path, PathBuf};
 
@@ -69,8 +70,7 @@ pub(crate) fn run(args: &Args) -> CommandResult {
     // The name comes from the file, and must not choose the directory.
     let name = shrunk.scenario.name.replace(|c: char| !c.is_alphanumeric() && c != '-', "_");
     let out = args.out.clone().unwrap_or_else(|| format!("{name}-{seed}.toml").into());
-    std::fs::write(&out, text(args, seed, &shrunk, &failures))
-        .map_err(|error| format!("{}: {error}", out.display()))?;
+    save(&out, |out| out.write_all(text(args, seed, &shrunk, &failures).as_bytes()))?;
 
     output::lines(&format!(
         "{}: members: {}, until: {:?}, entries: {}, adversaries: {}, after {} runs{}\n  reproduce: {}",
@@ -91,20 +91,19 @@ fn failures(file: &Path, scenario: &Scenario, seed: u64) -> Result<Failures, Str
     std::fs::write(file, scenario.to_toml())
         .map_err(|error| format!("{}: {error}", file.display()))?;
 
-    let job = Job { file: file.to_owned(), seed, settings: Vec::new() };
+    let job = Job {
+        file: file.to_owned(),
+        seed,
+        settings: Vec::new(),
+        inputs: jobs::encode(&Inputs::default())?,
+    };
     let outcome = match job.outcome() {
         Ok(outcome) => outcome,
         Err(JobError::Abnormal(_)) => return Ok([PANICS.to_owned()].into()),
         Err(JobError::Invalid(reason)) => return Err(reason),
     };
 
-    let failed = outcome.violations.into_iter().filter(|violation| is_failure(scenario, violation));
-    Ok(failed.map(|violation| violation.invariant).collect())
-}
-
-/// Returns `true` unless the check was not exercised, or the scenario allows the violation.
-fn is_failure(scenario: &Scenario, violation: &Violation) -> bool {
-    !violation.detail.starts_with(NOT_EXERCISED) && !scenario.expect.allows(&violation.invariant)
+    Ok(outcome.failures(scenario))
 }
 
 fn join_names(failures: &Failures) -> String {

@@ -212,8 +212,14 @@ impl Study {
         if count == 1 { last(position) } else { self.key(position) }
     }
 
-    /// Writes one row per run. A figure that a run does not have is left empty.
-    pub(super) fn write_csv(&self, runs: &[Run], out: &mut dyn Write) -> io::Result<()> {
+    /// Writes the row of a run, below the headings if it is the first. A figure that the run does not
+    /// have is left empty.
+    pub(super) fn write_csv(
+        &self,
+        run: &Run,
+        is_first: bool,
+        out: &mut dyn Write,
+    ) -> io::Result<()> {
         let keys = Vec::from_iter((0..self.0.len()).filter(|key| self.key(*key) != "members"));
         let kinds = Counters::default().sent.each().map(|(kind, _)| kind).chain(["transport"]);
         let kinds = Vec::from_iter(kinds);
@@ -232,36 +238,35 @@ impl Study {
         }
         headings.extend(kinds.iter().map(|kind| format!("{kind}_bytes_per_s")));
         headings.push("reason".into());
-        writer.write_record(&headings)?;
-
-        for run in runs {
-            let mut row = vec![run.job.file.to_string_lossy().into_owned()];
-            row.extend(keys.iter().map(|key| run.job.settings[*key].value().to_owned()));
-            row.push(run.job.seed.to_string());
-
-            if let Ok(outcome @ Outcome { cluster, .. }) = &run.result {
-                let figure =
-                    |value: Option<f64>| value.map(|value| value.to_string()).unwrap_or_default();
-                let rate =
-                    |kind: &&str| outcome.traffic.by_kind.get(*kind).unwrap_or(&0.0).to_string();
-
-                row.push(if outcome.passed() { "pass" } else { "fail" }.into());
-                row.extend([outcome.members.to_string(), cluster.rings.to_string()]);
-                row.extend([cluster.patience_s.to_string(), cluster.preset.clone()]);
-                row.extend(METRICS.iter().map(|metric| figure(metric.of(run))));
-                for stats in [&outcome.calls, &outcome.messages] {
-                    let count = |error| stats.errors.get(error).unwrap_or(&0).to_string();
-                    row.extend(CallErrorKind::VARIANTS.iter().map(count));
-                }
-                row.extend(kinds.iter().map(rate));
-            } else {
-                row.push("error".into());
-                row.resize(headings.len() - 1, String::new());
-            }
-
-            row.push(run.reason());
-            writer.write_record(row.iter().map(|cell| escaped(cell)))?;
+        if is_first {
+            writer.write_record(&headings)?;
         }
+
+        let mut row = vec![run.job.file.to_string_lossy().into_owned()];
+        row.extend(keys.iter().map(|key| run.job.settings[*key].value().to_owned()));
+        row.push(run.job.seed.to_string());
+
+        if let Ok(outcome @ Outcome { cluster, .. }) = &run.result {
+            let figure =
+                |value: Option<f64>| value.map(|value| value.to_string()).unwrap_or_default();
+            let rate = |kind: &&str| outcome.traffic.by_kind.get(*kind).unwrap_or(&0.0).to_string();
+
+            row.push(if outcome.passed() { "pass" } else { "fail" }.into());
+            row.extend([outcome.members.to_string(), cluster.rings.to_string()]);
+            row.extend([cluster.patience_s.to_string(), cluster.preset.clone()]);
+            row.extend(METRICS.iter().map(|metric| figure(metric.of(run))));
+            for stats in [&outcome.calls, &outcome.messages] {
+                let count = |error| stats.errors.get(error).unwrap_or(&0).to_string();
+                row.extend(CallErrorKind::VARIANTS.iter().map(count));
+            }
+            row.extend(kinds.iter().map(rate));
+        } else {
+            row.push("error".into());
+            row.resize(headings.len() - 1, String::new());
+        }
+
+        row.push(run.reason());
+        writer.write_record(row.iter().map(|cell| escaped(cell)))?;
         writer.flush()
     }
 

@@ -3,7 +3,7 @@
 
 use super::{
     CommandResult,
-    file::{check_outputs, save},
+    file::{append, check_outputs, check_writable, save},
     jobs::{self, Job, Tally},
     output,
     study::{self, Run, Study},
@@ -11,9 +11,9 @@ use super::{
 use clap::builder::PossibleValuesParser;
 use ifrit_sim::{
     Outcome, excused_removals,
-    scenario::{self, Scenario, Setting},
+    scenario::{self, Inputs, SEED_COUNT_MAX, Scenario, Setting},
 };
-use std::{collections::BTreeMap, fs::File, num::NonZero, path::PathBuf, thread};
+use std::{collections::BTreeMap, num::NonZero, path::PathBuf, thread};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -90,6 +90,9 @@ fn seeds(text: &str) -> Result<Seeds, String> {
         Some((from, to)) => parse(from)?..parse(to)?,
         None => 0..parse(text)?,
     };
+    if seeds.end.saturating_sub(seeds.start) > SEED_COUNT_MAX {
+        return Err(format!("a sweep has at most {SEED_COUNT_MAX} seeds: split it into ranges"));
+    }
     if seeds.is_empty() { Err("the range is empty".into()) } else { Ok(Seeds(seeds)) }
 }
 
@@ -100,32 +103,39 @@ pub(crate) fn run(args: &Args) -> CommandResult {
     }
 
     let selected = select_jobs(args, &study)?;
-    for output in args.csv.iter().chain(&args.plot) {
-        // An output that cannot be written is reported before the runs rather than after them.
-        let file = File::options().create(true).append(true).open(output);
-        file.map_err(|error| format!("{}: {error}", output.display()))?;
-    }
+    args.csv.iter().chain(&args.plot).try_for_each(|output| check_writable(output))?;
 
     let concurrency =
         args.jobs.unwrap_or_else(|| thread::available_parallelism().map_or(1, NonZero::get));
     let mut tally = Tally::default();
     let mut runs = Vec::new();
+    let mut csv = None;
     jobs::run(&selected, concurrency, Job::outcome, |job, result| {
         if let Some(outcome) = result.as_ref().ok().filter(|_| args.json) {
             output::json(outcome);
         }
         tally.add(job, result.as_ref().map(Outcome::passed));
-        runs.push(Run { job: job.clone(), result });
-    });
+
+        // An interrupted sweep keeps the rows that it has finished.
+        let run = runs.push_mut(Run { job: job.clone(), result });
+        match (&args.csv, &mut csv) {
+            (None, _) => {}
+            (Some(path), None) => csv = Some(save(path, |out| study.write_csv(run, true, out))?),
+            (Some(path), Some(file)) => {
+                let mut row = Vec::new();
+                let written =
+                    study.write_csv(run, false, &mut row).and_then(|()| append(file, &row));
+                written.map_err(|error| format!("{}: {error}", path.display()))?;
+            }
+        }
+        Ok(())
+    })?;
 
     if !args.json {
         if study.has_variables() {
             output::lines(&study.table(&runs));
         }
         summary(&runs);
-    }
-    if let Some(file) = &args.csv {
-        save(file, |out| study.write_csv(&runs, out))?;
     }
     if let Some(file) = &args.plot {
         save(file, |out| out.write_all(study.plot(&runs, &args.metric).svg().as_bytes()))?;
@@ -140,14 +150,25 @@ fn select_jobs(args: &Args, study: &Study) -> Result<Vec<Job>, String> {
     let mut jobs = Vec::new();
 
     for file in &args.files {
-        for settings in &combinations {
-            let scenario =
-                Scenario::read_with(file, settings).map_err(|error| error.to_string())?;
+        let mut inputs = Inputs::default();
+        let read = |settings| {
+            Scenario::read_from(&mut inputs, file, settings).map_err(|error| error.to_string())
+        };
+        let scenarios =
+            combinations.iter().map(Vec::as_slice).map(read).collect::<Result<Vec<_>, _>>()?;
+        let inputs = jobs::encode(&inputs)?;
+
+        for (settings, scenario) in combinations.iter().zip(scenarios) {
             check_outputs(&scenario, [&args.csv, &args.plot])?;
 
             let seeds =
                 args.seeds.as_ref().map_or(scenario.seeds, |seeds| seeds.0.clone().collect());
-            let job = |seed| Job { file: file.clone(), seed, settings: settings.clone() };
+            let job = |seed| Job {
+                file: file.clone(),
+                seed,
+                settings: settings.clone(),
+                inputs: inputs.clone(),
+            };
             jobs.extend(seeds.into_iter().map(job));
         }
     }
@@ -155,8 +176,10 @@ fn select_jobs(args: &Args, study: &Study) -> Result<Vec<Job>, String> {
     if args.generated
         && let Some(Seeds(seeds)) = &args.seeds
     {
+        let inputs = jobs::encode(&Inputs::default())?;
         for settings in &combinations {
             let job = |seed| Job {
+                inputs: inputs.clone(),
                 file: scenario::generated_name(args.theme.as_deref(), seed).into(),
                 seed,
                 settings: settings.clone(),

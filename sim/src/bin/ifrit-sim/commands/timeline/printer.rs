@@ -36,6 +36,18 @@ pub(super) enum Entry {
         message: String,
         findings: Vec<String>,
     },
+    /// An event from a stored timeline, which another version may have written.
+    #[serde(rename = "event")]
+    Stored {
+        #[serde(flatten)]
+        event: serde_json::Value,
+        message: String,
+        findings: Vec<String>,
+    },
+    /// What a reader must know about the following lines.
+    Caveat {
+        message: String,
+    },
     /// The state of the selected member at the end of the period.
     State {
         member: MemberId,
@@ -67,7 +79,10 @@ impl Entry {
             Self::Violation { check, message } => (format!("✗ {check}: {message}"), &[]),
             Self::Input(step) => (format!("< {} {}", step.kind, step.message), &[]),
             Self::Action(step) => (format!("  > {} {}", step.kind, step.message), &[]),
-            Self::Event { message, findings, .. } => (message.clone(), findings),
+            Self::Caveat { message } => (format!("! {message}"), &[]),
+            Self::Event { message, findings, .. } | Self::Stored { message, findings, .. } => {
+                (message.clone(), findings)
+            }
             Self::State { summary, .. } => {
                 (format!("at the end: {}", summary.conclusion), &summary.findings)
             }

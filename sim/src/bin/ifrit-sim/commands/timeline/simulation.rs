@@ -103,7 +103,7 @@ impl SimulationTimeline {
         }
 
         if !self.json {
-            anstream::println!();
+            crate::commands::output::line("");
         }
         Ok(())
     }

@@ -33,6 +33,9 @@
 //! Run such a test with many seeds. Failures are deterministic: the same seed always fails in the
 //! same way. `tests/examples/find_a_race.rs` uses this approach to find a bug in a sharded service.
 //!
+//! To take the faults from a scenario file instead, use a [`ScenarioTest`]. It also checks the
+//! invariants, writes a page that replays the run, and shrinks a scenario that fails.
+//!
 //! # Supported APIs
 //! Each member has its own single-threaded tokio runtime, whose clock is driven by the
 //! [`Simulation`]. The following work unchanged:
@@ -79,6 +82,9 @@
 //! opt-level = 2
 //! ```
 
+mod scenario_test;
+
+pub use self::scenario_test::{ScenarioRun, ScenarioTest};
 #[doc(inline)]
 pub use crate::world::{
     AdmissionMethod, CaSetup, Capacity, SimulatedCa,
@@ -530,6 +536,11 @@ impl Simulation {
         self.world.digest()
     }
 
+    fn around(world: World) -> Self {
+        let test = TestRuntime::new(Arc::clone(&world.clients.shared));
+        Self { seed: world.seed(), members: world.len(), world, test, revoked: Vec::new() }
+    }
+
     fn enrol(&mut self, count: usize) {
         assert!(count <= MEMBERS_MAX, "cluster cannot have more than {MEMBERS_MAX} members");
         self.world.enrol(count);
@@ -628,12 +639,8 @@ impl SimulationBuilder {
     /// Panics if the cluster's parameters are invalid, or if the CA rejects the lifetime or a role.
     pub fn build(self) -> Simulation {
         let Self { setup } = self;
-        let seed = setup.seed;
-        let pki = Pki::new(&setup.spec, setup.crypto, CounterRng::new(seed)).shared();
-        let world = World::unenrolled(pki, setup);
-
-        let test = TestRuntime::new(Arc::clone(&world.clients.shared));
-        Simulation { seed, world, members: 0, test, revoked: Vec::new() }
+        let pki = Pki::new(&setup.spec, setup.crypto, CounterRng::new(setup.seed)).shared();
+        Simulation::around(World::unenrolled(pki, setup))
     }
 }
 
