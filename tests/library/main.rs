@@ -18,6 +18,7 @@ mod promises;
 mod restarts;
 mod roles;
 mod stalls;
+mod transport;
 mod values;
 
 /// Creates a simulation for applications that reorders packets, which exposes more races.

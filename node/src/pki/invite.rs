@@ -122,7 +122,8 @@ impl FromStr for Invite {
     type Err = InviteError;
 
     fn from_str(text: &str) -> Result<Self, InviteError> {
-        let text = text.trim();
+        // Windows' `echo`, and files of environment variables, keep the quotes.
+        let text = text.trim().trim_matches(['"', '\'']);
         let (version, _) = text.split_once('/').ok_or(InviteError::NotAnInvite)?;
         if text.len() > INVITE_MAX || !version.starts_with("ifrit") {
             return Err(InviteError::NotAnInvite);

@@ -5,9 +5,10 @@
 //! the dialer that the link is up. The rest of the stream consists of frames of 1 to [`FRAME_MAX`]
 //! bytes, each prefixed with its length (u32, big-endian).
 
+use super::{read_ahead::ReadAhead, stream::Read};
 use crate::limits::LANE_BYTES_MAX;
 use ifrit_core::{FRAME_MAX, Lane};
-use quinn_proto::{Connection, Dir, ReadError, StreamId, WriteError};
+use quinn_proto::{Connection, Dir, StreamId, WriteError};
 use std::collections::VecDeque;
 
 /// Size of a frame's length prefix.
@@ -155,9 +156,12 @@ impl LaneIn {
         Self { stream, partial: Vec::new(), deferred: None, queued: false, wide: false }
     }
 
-    /// Returns the next complete frame, or `None` if it has not arrived yet. Data is copied,
-    /// because a slice from quinn would keep a whole buffer alive.
-    pub(super) fn next(&mut self, conn: &mut Connection) -> Result<Option<Vec<u8>>, FramingError> {
+    /// Returns the next complete frame, or `None` if it has not arrived yet.
+    pub(super) fn next(
+        &mut self,
+        conn: &mut Connection,
+        ahead: &mut ReadAhead,
+    ) -> Result<Option<Vec<u8>>, FramingError> {
         if let Some(frame) = self.deferred.take() {
             return Ok(Some(frame));
         }
@@ -170,8 +174,11 @@ impl LaneIn {
                 return Ok(Some(frame));
             }
 
-            if !read(conn, self.stream, missing, &mut self.partial)? {
-                return Ok(None);
+            match ahead.read(conn, self.stream, missing, &mut self.partial) {
+                Read::Bytes(_) => {}
+                Read::Blocked => return Ok(None),
+                // Lanes live as long as their link.
+                Read::Finished | Read::Reset(_) => return Err(FramingError),
             }
         }
     }
@@ -189,28 +196,4 @@ impl LaneIn {
         }
         Ok(PREFIX + length - self.partial.len())
     }
-}
-
-/// Appends up to `max` bytes to `into`. Returns `true` if any bytes were read. Lanes live as long
-/// as their link, so a finished or reset stream is an error.
-pub(super) fn read(
-    conn: &mut Connection,
-    stream: StreamId,
-    max: usize,
-    into: &mut Vec<u8>,
-) -> Result<bool, FramingError> {
-    let mut stream = conn.recv_stream(stream);
-    let mut chunks = stream.read(true).map_err(|_| FramingError)?;
-
-    let result = match chunks.next(max) {
-        Ok(Some(chunk)) => {
-            into.extend_from_slice(&chunk.bytes);
-            Ok(true)
-        }
-        Err(ReadError::Blocked) => Ok(false),
-        Ok(None) | Err(ReadError::Reset(_)) => Err(FramingError),
-    };
-
-    let _ = chunks.finalize();
-    result
 }

@@ -44,12 +44,10 @@ impl Default for ReceiveWindow {
 }
 
 impl ReceiveWindow {
-    /// Sets the size that lanes and streams need, and returns the window's new size. An increase
-    /// applies at once, whereas a decrease is left to [`Self::on_read`].
-    pub(super) fn set_needed(&mut self, needed: u64) -> u64 {
+    /// Sets the size that lanes and streams need. [`Self::on_read`] applies an increase at once, and
+    /// a decrease gradually.
+    pub(super) fn set_needed(&mut self, needed: u64) {
         self.needed = needed + self.for_bodies;
-        self.size = self.size.max(self.needed);
-        self.size
     }
 
     pub(super) fn for_bodies(&self) -> u64 {

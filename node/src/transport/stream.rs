@@ -7,7 +7,7 @@ use super::{
 };
 use crate::types::flow::Flow;
 use bytes::Bytes;
-use quinn_proto::{Chunks, ReadError, VarInt, WriteError};
+use quinn_proto::{VarInt, WriteError};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -52,7 +52,7 @@ impl Reset {
     }
 
     /// Decodes a peer's error code. Unknown codes map to `Dropped`.
-    fn from_code(code: VarInt) -> Self {
+    pub(super) fn from_code(code: VarInt) -> Self {
         match code.into_inner().checked_sub(APP_CODE_BASE).map(u32::try_from) {
             Some(Ok(code)) => Self::Code(code),
             None if code == CloseReason::Refused.code() => Self::Refused,
@@ -72,48 +72,19 @@ impl<'a> Stream<'a> {
         Self { connections, key }
     }
 
-    /// Appends one chunk of up to `max` bytes. The end of the stream is reported only once all data
-    /// has been read.
+    /// Appends up to `max` bytes. The end of the stream is reported only once all data has been read.
     pub(crate) fn read(&mut self, max: usize, into: &mut Vec<u8>) -> Read {
-        self.read_with(into, |chunks, into| match read_chunk(chunks, max, into) {
-            Ok(len) => Read::Bytes(len),
-            Err(stop) => stop,
-        })
+        let read = self.connections.read(self.key.link, |link| link.read(self.key.id, max, into));
+        read.unwrap_or(Read::Reset(Reset::Dropped))
     }
 
     /// Appends all available data, up to `max` bytes. Returns the number of bytes read and the
     /// reason why reading stopped. The end of the stream is reported only once.
     pub(crate) fn read_all(&mut self, max: usize, into: &mut Vec<u8>) -> (usize, Read) {
-        let mut total = 0;
-        let stop = self.read_with(into, |chunks, into| {
-            while total < max {
-                match read_chunk(chunks, max - total, into) {
-                    Ok(len) => total += len,
-                    Err(stop) => return stop,
-                }
-            }
-            Read::Bytes(total)
-        });
-        (total, stop)
-    }
-
-    fn read_with(
-        &mut self,
-        into: &mut Vec<u8>,
-        read: impl FnOnce(&mut Chunks<'_>, &mut Vec<u8>) -> Read,
-    ) -> Read {
         let before = into.len();
-        let outcome = self.connections.read(self.key.link, |link| {
-            let mut stream = link.quic().recv_stream(self.key.id);
-            let mut chunks = stream.read(true).ok()?;
-            let outcome = read(&mut chunks, into);
-            // `update` has already queued the link for sending.
-            let _ = chunks.finalize();
-
-            link.on_read(into.len() - before);
-            Some(outcome)
-        });
-        outcome.flatten().unwrap_or(Read::Reset(Reset::Dropped))
+        let read =
+            self.connections.read(self.key.link, |link| link.read_all(self.key.id, max, into));
+        (into.len() - before, read.unwrap_or(Read::Reset(Reset::Dropped)))
     }
 
     /// Sends `bytes` as part of `flow`. Fails if the peer has stopped reading, or the link is gone.
@@ -207,8 +178,7 @@ impl<'a> Stream<'a> {
 
     /// Stops the receiving half. Does nothing if that half has already ended.
     pub(crate) fn stop(&mut self, reason: Reset) {
-        self.connections
-            .update(self.key.link, |link| link.quic().recv_stream(self.key.id).stop(reason.code()));
+        self.connections.update(self.key.link, |link| link.stop(self.key.id, reason.code()));
     }
 
     /// Resets the sending half and stops the receiving half.
@@ -260,19 +230,5 @@ impl<'a> FlowControl<'a> {
 fn on_window_freed(connections: &mut Connections, key: LinkKey) {
     if connections.by_key(key).is_some_and(|link| !link.send_queue().0.is_empty()) {
         connections.mark_busy(key.slot);
-    }
-}
-
-/// Appends the next chunk to `into`. The data is copied, because a slice from quinn would keep a
-/// whole buffer alive. If there is no chunk, the error gives the reason.
-fn read_chunk(chunks: &mut Chunks<'_>, max: usize, into: &mut Vec<u8>) -> Result<usize, Read> {
-    match chunks.next(max) {
-        Ok(Some(chunk)) => {
-            into.extend_from_slice(&chunk.bytes);
-            Ok(chunk.bytes.len())
-        }
-        Ok(None) => Err(Read::Finished),
-        Err(ReadError::Blocked) => Err(Read::Blocked),
-        Err(ReadError::Reset(code)) => Err(Read::Reset(Reset::from_code(code))),
     }
 }

@@ -9,8 +9,8 @@
 //!  recipient                        └─► queued ─► Incoming, continue ─┘
 //! ```
 //!
-//! The application reads at its own pace. Unread bytes stay in the stream's QUIC window and block
-//! only that stream.
+//! The application reads at its own pace. Unread bytes use up the stream's credit, and block only
+//! that stream.
 
 #[cfg(test)]
 mod tests;
