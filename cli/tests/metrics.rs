@@ -321,3 +321,15 @@ fn ca_serves_its_health_and_counts_requests() {
         1.0
     );
 }
+
+#[test]
+fn declared_name_is_escaped_once() {
+    let (world, label) = (World::new(), r#"member="\"db-1\""}"#);
+    let ca = Ca::init(&world, "ca");
+    let (first, port) = agent(&world, &ca, "first", &[]);
+    let (mut named, _) = agent(&world, &ca, "named", &["--name=db-1", "--seed-addr", &first.addr]);
+    first.wait_for_live(&world, 2);
+
+    named.process.kill();
+    wait_for(label, || scrape(port).keys().any(|metric| metric.ends_with(label)).then_some(()));
+}

@@ -336,3 +336,20 @@ pub(crate) async fn leave_succeeds_although_the_ca_never_responds<D: Driver>() {
     assert_eq!(D::within("leave", member.leave()).await, Ok(()));
     cluster.stop::<D>().await;
 }
+
+#[test]
+fn runtime_does_not_wait_for_a_silent_ca() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("port is free");
+    let ca = silent.local_addr().expect("listener is bound").to_string();
+    let builder = ifrit::builder().identity(Cluster::new().identity()).single_runtime(true);
+
+    let runtime = tokio::runtime::Runtime::new().expect("runtime is created");
+    let member = runtime.block_on(builder.bind(([127, 0, 0, 1], 0).into()).ca(ca).start());
+    let (mut request, _) = silent.accept().expect("the member checks in");
+    drop((member, runtime));
+
+    // If the runtime had waited, the request would have timed out, and closed its connection.
+    request.set_nonblocking(true).expect("the socket is open");
+    let read = std::io::Read::read_to_end(&mut request, &mut Vec::new());
+    assert_eq!(read.map_err(|error| error.kind()), Err(std::io::ErrorKind::WouldBlock));
+}

@@ -27,6 +27,7 @@ mod services;
 mod signatures;
 mod start;
 mod streams;
+mod time_slice;
 mod values;
 
 /// Generates one `#[test]` per scenario, driver and threading mode. They are grouped by scenario,

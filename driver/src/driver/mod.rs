@@ -92,9 +92,9 @@ use std::{pin::Pin, time::Duration};
 /// Maximum number of packets read per turn. With 64 signature checks of 40 µs each, a turn takes
 /// about 3 ms.
 const PACKETS_PER_TURN: usize = 64;
-/// Number of packets or node outputs handled between clock reads. Handling this many takes a
+/// Number of node outputs handled between clock reads. Handling this many takes a
 /// fraction of a millisecond.
-const PACKETS_PER_CLOCK: usize = 8;
+const OUTPUTS_PER_CLOCK: usize = 8;
 /// Maximum number of task results and stream operations handled per turn. The limit is needed
 /// because the application may issue another operation as soon as the previous one completes.
 const RESULTS_PER_TURN: usize = 256;
@@ -433,9 +433,12 @@ impl<R: Runtime> Driver<R> {
         // retransmissions whose acknowledgements are waiting in its socket (R25).
         let budget = PACKETS_PER_TURN * self.node.view().params().slowdown as usize;
 
-        for count in 1..=budget {
+        for _ in 0..budget {
+            let is_new_read = !self.udp.has_more();
             let Some((from, local, bytes)) = self.udp.receive() else { break };
-            if count.is_multiple_of(PACKETS_PER_CLOCK) {
+            // An earlier time could precede the packet's arrival, and quinn never forgets a round
+            // trip that is too short.
+            if is_new_read {
                 now = self.clock.now();
             }
 
@@ -460,7 +463,7 @@ impl<R: Runtime> Driver<R> {
 
         let cluster = self.node.view().root().params;
         for count in 1..=OUTPUTS_PER_TURN {
-            if count.is_multiple_of(PACKETS_PER_CLOCK) {
+            if count.is_multiple_of(OUTPUTS_PER_CLOCK) {
                 now = self.now();
             }
 
@@ -523,7 +526,7 @@ impl<R: Runtime> Driver<R> {
     /// Performs a request to the CA on a blocking thread.
     fn call_ca(&self, request: CaRequest) {
         let host = self.tasks.runtime.host();
-        self.tasks.blocking(
+        self.tasks.lookup(
             move || enrol::perform_on(&*host, request),
             |response| {
                 let response = response.unwrap_or_else(|| CaResponse::failed("the task panicked"));

@@ -71,9 +71,8 @@ impl ReadBuffer {
         self.filled < READS_PER_SYSCALL
     }
 
-    /// Fills the empty buffer using `read`. A short read means that the socket is drained, and is
-    /// reported as `WouldBlock` so that the runtime clears its readiness without another system
-    /// call.
+    /// Fills the empty buffer using `read`. A short read does not mean that the socket is drained,
+    /// because many systems return one packet per call.
     pub(super) fn fill(
         &mut self,
         read: impl FnOnce(&mut [IoSliceMut<'_>], &mut [RecvMeta]) -> io::Result<usize>,
@@ -83,7 +82,7 @@ impl ReadBuffer {
             std::array::from_fn(|_| IoSliceMut::new(parts.next().unwrap_or_default()));
 
         self.filled = read(&mut slices, &mut self.meta)?;
-        if self.filled < READS_PER_SYSCALL { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
+        Ok(())
     }
 
     pub(super) fn clear(&mut self) {

@@ -11,6 +11,8 @@ use ifrit_core::Mono;
 use ifrit_node::Problem;
 use std::{io, net::SocketAddr, time::Duration};
 
+/// The error for a packet that is too large. On Windows, it is `WSAEMSGSIZE`, not the C library's.
+const MESSAGE_TOO_LONG: i32 = if cfg!(windows) { 10040 } else { libc::EMSGSIZE };
 /// The size of packet that QUIC requires of every path (RFC 9000, section 14).
 const QUIC_PACKET: usize = 1200;
 /// If no send has succeeded for this long, the fault is attributed to this host rather than to a
@@ -35,7 +37,7 @@ impl SendFailures {
 
     /// Handles the failure to send a packet of `len` bytes on a link.
     pub(super) fn on_error(&mut self, to: SocketAddr, len: usize, error: &io::Error, now: Mono) {
-        let is_too_large = error.raw_os_error() == Some(libc::EMSGSIZE);
+        let is_too_large = error.raw_os_error() == Some(MESSAGE_TOO_LONG);
         if is_too_large && len > QUIC_PACKET {
             return;
         }

@@ -62,8 +62,6 @@ pub(crate) struct BufferedSocket<S> {
     answer_overflow: Overflow,
     member_budget: TokenBucket,
     unknown_peer_budget: TokenBucket,
-    /// Whether the last read drained the socket.
-    is_drained: bool,
     failures: SendFailures,
     /// The error of the latest packet that was dropped, and that packet's size.
     last_error: Option<(io::Error, usize)>,
@@ -96,7 +94,6 @@ impl<S: Socket> BufferedSocket<S> {
             answer_overflow: Overflow::new(ANSWER_SOCKETS_MAX),
             member_budget: TokenBucket::default(),
             unknown_peer_budget: TokenBucket::default(),
-            is_drained: false,
             failures: SendFailures::default(),
             last_error: None,
         }
@@ -128,18 +125,9 @@ impl<S: Socket> BufferedSocket<S> {
     fn refill(&mut self) {
         self.recv_buffer.clear();
         self.probe_overflow.receive(&mut self.recv_buffer);
-        if !self.recv_buffer.is_empty() {
-            return;
+        if self.recv_buffer.is_empty() {
+            _ = self.socket.try_receive(&mut self.recv_buffer);
         }
-
-        // Skip one read after the socket was drained. It would most likely return nothing.
-        if self.is_drained {
-            self.is_drained = false;
-            return;
-        }
-
-        let result = self.socket.try_receive(&mut self.recv_buffer);
-        self.is_drained = !self.recv_buffer.is_empty() && result.is_err();
     }
 
     /// Returns `true` if packets from the last read are still buffered.

@@ -112,6 +112,21 @@ impl<R: Runtime> Tasks<R> {
             drop(results.send(finish(result)).await);
         });
     }
+
+    /// Like [`Tasks::blocking`], for a job that writes no file. The runtime's shutdown does not wait
+    /// for it.
+    pub(crate) fn lookup<T: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> T + Send + 'static,
+        finish: impl FnOnce(Option<T>) -> TaskResult + Send + 'static,
+    ) {
+        let runtime = self.runtime.clone();
+        let results = self.results.clone();
+        self.spawn(async move {
+            let result = runtime.spawn_lookup(in_span(job)).await;
+            drop(results.send(finish(result)).await);
+        });
+    }
 }
 
 /// Wraps `job` so that it runs in the current span on any thread.
@@ -151,14 +166,9 @@ impl Lookups {
                 Ok(addrs.into_iter().map(canonical).map(dialable).collect())
             };
 
-            let runtime = tasks.runtime.clone();
-            let results = tasks.results.clone();
-            tasks.spawn(async move {
-                let result = runtime.spawn_lookup(in_span(look_up)).await;
+            tasks.lookup(look_up, move |result| {
                 let result = result.unwrap_or_else(|| Err("the lookup was cancelled".to_owned()));
-
-                // The result is not needed if the event loop has exited.
-                drop(results.send(TaskResult::Resolved { seed, result }).await);
+                TaskResult::Resolved { seed, result }
             });
         }
     }

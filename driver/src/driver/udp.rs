@@ -4,6 +4,7 @@
 //! one peer. `quinn-udp` detects this support.
 
 use super::packets::{PacketBatch, ReadBuffer};
+use crate::host::{Host, System};
 use quinn_udp::{Transmit, UdpSocketState};
 use socket2::{Domain, Protocol, Socket as RawSocket, Type};
 use std::{
@@ -24,7 +25,11 @@ const SOCKET_BUFFER_SIZE: usize = 1024 * 1024;
 /// implement [`Socket::try_receive`](super::Socket::try_receive) and
 /// [`Socket::try_send`](super::Socket::try_send).
 #[derive(Debug)]
-pub struct Udp(UdpSocketState);
+pub struct Udp {
+    state: UdpSocketState,
+    /// Whether to behave as on macOS, where each call reads or sends one packet.
+    is_plain: bool,
+}
 
 impl Udp {
     /// Binds a non-blocking socket and detects its capabilities.
@@ -42,36 +47,47 @@ impl Udp {
 
         socket.bind(&addr.into())?;
         let state = UdpSocketState::new((&socket).into())?;
-        Ok((socket.into(), Self(state)))
+        let is_plain =
+            cfg!(feature = "testing") && System.var("IFRIT_TEST_PLAIN_SOCKETS").is_some();
+        Ok((socket.into(), Self { state, is_plain }))
     }
 
     /// Receives a batch of packets from the borrowed `socket`.
     pub fn receive(&self, socket: &impl AsSocket, into: &mut ReadBuffer) -> io::Result<()> {
-        into.fill(|parts, meta| self.0.recv(socket.into(), parts, meta))
+        into.fill(|parts, meta| {
+            let count = if self.is_plain { 1 } else { parts.len() };
+            self.state.recv(socket.into(), &mut parts[..count], &mut meta[..count])
+        })
     }
 
     /// Sends a batch of packets on the borrowed `socket`. If batching turns out to be
     /// unsupported, `quinn-udp` detects it during this call.
     pub fn send(&mut self, socket: &impl AsSocket, packets: &PacketBatch<'_>) -> io::Result<()> {
         let PacketBatch { to, local, bytes, segment } = *packets;
-        // The node receives no ECN information, so outgoing packets are not marked.
-        let transmit = Transmit {
-            destination: to,
-            ecn: None,
-            contents: bytes,
-            segment_size: Some(segment),
-            src_ip: local,
+        let send = |contents| {
+            // The node receives no ECN information, so outgoing packets are not marked.
+            let segment_size = Some(segment);
+            let transmit =
+                Transmit { destination: to, ecn: None, contents, segment_size, src_ip: local };
+            self.state.try_send(socket.into(), &transmit)
         };
-        let sent = self.0.try_send(socket.into(), &transmit);
 
-        // `InvalidInput` is also returned if the source address is no longer assigned or is a
-        // broadcast address. `quinn-udp` then assumes an old kernel and permanently disables
-        // features, so recreate its state.
-        if local.is_some()
-            && sent.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::InvalidInput)
+        let had_batches = self.batch_max() > 1;
+        if had_batches {
+            let sent = send(bytes);
+            if sent.is_ok() || self.batch_max() > 1 {
+                return sent;
+            }
+        }
+
+        // `quinn-udp` gives up batches after an error with which some hosts reject them. An unusable
+        // source or destination causes the same error, but also fails single packets.
+        let sent = bytes.chunks(segment).try_for_each(send);
+        if had_batches
+            && sent.is_err()
             && let Ok(state) = UdpSocketState::new(socket.into())
         {
-            self.0 = state;
+            self.state = state;
         }
         sent
     }
@@ -93,7 +109,7 @@ impl Udp {
 
     /// Returns the maximum number of packets that [`Udp::send`] accepts per call.
     pub fn batch_max(&self) -> usize {
-        self.0.max_gso_segments()
+        if self.is_plain { 1 } else { self.state.max_gso_segments() }
     }
 }
 
@@ -236,6 +252,27 @@ mod tests {
             assert_eq!(peer.recv_from(&mut [0; 9]).unwrap(), (6, target), "{wildcard}");
         }
         assert!(udp.socket.batch_max() > 1 || !cfg!(target_os = "linux"), "{wildcard}");
+    }
+
+    #[test]
+    fn short_read_does_not_claim_that_the_socket_is_drained() {
+        let (socket, udp) = Udp::bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        socket.send_to(b"only one", socket.local_addr().unwrap()).unwrap();
+        udp.receive(&socket, &mut ReadBuffer::new()).unwrap();
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn batches_are_given_up_only_if_the_host_rejects_them() {
+        let (mut udp, mut peer) = (bind_loopback(1_000), bind_loopback(0));
+        let batch = |to| PacketBatch { to, local: None, bytes: &[7; 150], segment: 1 };
+
+        // Linux has the same error for port 0 as for a batch that it cannot segment.
+        assert!(udp.socket.try_send(&batch("127.0.0.1:0".parse().unwrap())).is_err());
+        assert!(udp.socket.batch_max() > 1);
+
+        udp.socket.try_send(&batch(peer.socket.local_addr().unwrap())).unwrap();
+        assert_eq!((receive(&mut peer, 150).concat(), udp.socket.batch_max()), (vec![7; 150], 1));
     }
 
     #[test]

@@ -116,7 +116,22 @@ impl Host for System {
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        if cfg!(unix) { fs::File::open(dir)?.sync_all() } else { Ok(()) }
+        if !cfg!(unix) {
+            return Ok(());
+        }
+
+        // Some file systems, such as the shares of virtual machines, cannot sync a directory.
+        match fs::File::open(dir)?.sync_all() {
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported
+                ) =>
+            {
+                Ok(())
+            }
+            synced => synced,
+        }
     }
 
     /// Also writes this process's id into the lock file.
@@ -142,9 +157,11 @@ impl Host for System {
 
         match file.try_lock() {
             Ok(()) => {}
-            // NFS grants exclusive locks only on files that are open for writing.
-            Err(TryLockError::Error(error)) if !is_writable => {
-                tracing::warn!(%error, "failed to lock the read-only directory; never run two members from it");
+            // Some file systems have no locks, and NFS locks only files that are open for writing.
+            Err(TryLockError::Error(error))
+                if !is_writable || error.kind() == io::ErrorKind::Unsupported =>
+            {
+                tracing::warn!(%error, "failed to lock the directory; never run two members from it");
             }
             Err(TryLockError::Error(error)) => return Err(LockError::Io(error)),
             Err(TryLockError::WouldBlock) => {

@@ -54,19 +54,13 @@ impl Collector for MetricsSample {
                 if point.labels.is_empty() {
                     write(&mut family, metric.kind, &point.value)?;
                 } else {
-                    let values = point.labels.iter().map(|value| escape(value));
-                    let labels: Vec<_> = metric.labels.split(',').zip(values).collect();
+                    let labels: Vec<_> = metric.labels.split(',').zip(point.labels).collect();
                     write(&mut family.encode_family(&labels)?, metric.kind, &point.value)?;
                 }
             }
         }
         Ok(())
     }
-}
-
-/// Escapes a label value, because `prometheus-client` does not, and declared names are quoted.
-fn escape(value: &str) -> String {
-    value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
 fn write(encoder: &mut MetricEncoder<'_>, kind: MetricType, value: &Value) -> fmt::Result {
