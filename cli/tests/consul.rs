@@ -12,7 +12,7 @@ const SAME: &str = "/catalog/services /catalog/nodes /catalog/nodes?tag=x /catal
     /health/service/db?passing=false /health/service/web?passing=x /health/service/web?index=x
     /health/service/web?wait=x /health/service/web?dc=eu&stale&near=_agent /health/service/
     /health/checks/db?tag=x&passing /health/state/any /health/state/passing /health/state/critical
-    /health/state/other
+    /health/state/other /health/service/web?datacenter=eu&max_stale=5s web.service.eu.dc.consul:A
     web.service.consul:A WEB.service.eu.consul:A web.service.consul:AAAA web.service.consul:ANY
     web.service.consul:SRV a.web.service.consul:A v1.2.web.service.consul:A x.web.service.consul:A
     _web._tcp.service.consul:SRV _web._a.service.eu.consul:SRV _web._tcp.consul:SRV

@@ -141,3 +141,24 @@ fn ca_is_ready_once_listening() {
     terminate(&mut process);
     manager.expect_line("STOPPING=1");
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn abstract_socket_is_notified() {
+    use std::os::{linux::net::SocketAddrExt, unix::net::SocketAddr};
+
+    let world = World::new();
+    let ca = Ca::init(&world, "ca");
+    let socket =
+        UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&ca.dir).unwrap()).unwrap();
+    socket.set_nonblocking(true).unwrap();
+
+    let mut command = ifrit();
+    command.env("NOTIFY_SOCKET", format!("@{}", ca.dir));
+    command.args(["ca", "serve", "--dir", &ca.dir, "--listen", "127.0.0.1:0"]);
+    let _process = Process::spawn(&world, "ca", command);
+
+    let mut buffer = [0; 4096];
+    wait_for("the socket receives a notification", || socket.recv(&mut buffer).ok());
+    assert!(buffer.starts_with(b"READY=1\n"));
+}

@@ -3,7 +3,9 @@
 
 use super::{TokenError, Trust};
 use jsonwebtoken::{
-    Algorithm, DecodingKey, Validation, crypto, dangerous::insecure_decode, jwk::Jwk,
+    Algorithm, DecodingKey, Header, Validation, crypto,
+    dangerous::insecure_decode,
+    jwk::{Jwk, KeyOperations, PublicKeyUse},
 };
 use serde_json::Value;
 
@@ -38,12 +40,9 @@ impl Trust {
             .find(|rule| unverified.claims["iss"] == rule.issuer)
             .ok_or(if is_complete { TokenError::Issuer } else { TokenError::UnknownKey })?;
 
-        let is_named = |key: &&Jwk| key.common.key_id == unverified.header.kid;
-        let key = self
-            .keys
-            .get(&rule.issuer)
-            .and_then(|set| set.keys.iter().find(is_named))
-            .ok_or(TokenError::UnknownKey)?;
+        let set = self.keys.get(&rule.issuer).into_iter().flat_map(|set| &set.keys);
+        let mut keys = set.filter(|key| may_verify(key, &unverified.header)).peekable();
+        keys.peek().ok_or(TokenError::UnknownKey)?;
 
         // The caller checks the claims, because the library would read the system clock.
         let mut validation = Validation::new(unverified.header.alg);
@@ -51,8 +50,19 @@ impl Trust {
         validation.validate_exp = false;
         validation.validate_aud = false;
 
-        let verified = DecodingKey::from_jwk(key)
-            .and_then(|key| jsonwebtoken::decode(token, &key, &validation));
-        Ok(verified.map_err(|_| TokenError::Signature)?.claims)
+        let verified = keys.find_map(|key| {
+            jsonwebtoken::decode(token, &DecodingKey::from_jwk(key).ok()?, &validation).ok()
+        });
+        Ok(verified.ok_or(TokenError::Signature)?.claims)
     }
+}
+
+/// Returns `true` unless the key's purpose (RFC 7517, section 4) or the token's `kid` excludes it. An
+/// issuer with one key need not name it.
+fn may_verify(key: &Jwk, header: &Header) -> bool {
+    let key = &key.common;
+    (header.kid.is_none() || header.kid == key.key_id)
+        && key.public_key_use.as_ref().is_none_or(|purpose| *purpose == PublicKeyUse::Signature)
+        && key.key_operations.as_ref().is_none_or(|uses| uses.contains(&KeyOperations::Verify))
+        && key.key_algorithm.is_none_or(|algorithm| algorithm == header.alg.into())
 }

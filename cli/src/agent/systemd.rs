@@ -7,7 +7,11 @@ use ifrit::{
 };
 use sd_notify::NotifyState;
 use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
+    env,
+    ffi::OsStr,
+    io,
+    os::unix::net::{SocketAddr, UnixDatagram},
+    sync::{Mutex, MutexGuard, Once, PoisonError},
     time::Duration,
 };
 use tokio::{
@@ -38,7 +42,7 @@ fn stage() -> MutexGuard<'static, Stage> {
 }
 
 fn is_listening() -> bool {
-    std::env::var_os("NOTIFY_SOCKET").is_some()
+    env::var_os("NOTIFY_SOCKET").is_some()
 }
 
 pub(crate) fn ready(status: &str) {
@@ -95,9 +99,25 @@ pub(crate) async fn reloading<T>(reload: impl Future<Output = T>) -> T {
 
 /// Sends the notifications as a single datagram on a local socket.
 fn send(states: &[NotifyState<'_>]) {
-    if let Err(error) = sd_notify::notify(states) {
-        tracing::debug!("failed to notify systemd: {error}");
+    static WARNING: Once = Once::new();
+
+    let Some(socket) = env::var_os("NOTIFY_SOCKET") else { return };
+    let message = String::from_iter(states.iter().map(|state| format!("{state}\n")));
+    let sent = address(&socket)
+        .and_then(|to| UnixDatagram::unbound()?.send_to_addr(message.as_bytes(), &to));
+    if let Err(error) = sent {
+        WARNING.call_once(|| tracing::warn!("failed to notify systemd: {error}"));
     }
+}
+
+/// A leading `@` stands for an abstract socket, which `sd_notify::notify` would take for a path.
+fn address(socket: &OsStr) -> io::Result<SocketAddr> {
+    #[cfg(target_os = "linux")]
+    if let Some(name) = socket.as_encoded_bytes().strip_prefix(b"@") {
+        use std::os::linux::net::SocketAddrExt;
+        return SocketAddr::from_abstract_name(name);
+    }
+    SocketAddr::from_pathname(socket)
 }
 
 /// Sends readiness, status and watchdog notifications to systemd until the member stops. The agent

@@ -126,11 +126,12 @@ impl FromRequestParts<Shared> for Lookup {
                 ("passing", "0" | "f" | "false") => lookup.only_passing = false,
                 ("passing", _) => return Err(invalid("true or false")),
                 // These cannot change which instances are returned.
-                (_, "") | ("stale" | "consistent" | "cached" | "pretty" | "token", _) => {}
-                ("dc", name) if name == &*shared.datacenter => {}
-                ("dc", _) => {
+                (_, "")
+                | ("stale" | "max_stale" | "consistent" | "cached" | "pretty" | "token", _) => {}
+                ("dc" | "datacenter", name) if name == &*shared.datacenter => {}
+                ("dc" | "datacenter", _) => {
                     return Err(ApiError::bad_request(format!(
-                        "dc={value} is not supported: this agent has `datacenter = {:?}`",
+                        "{name}={value} is not supported: this agent has `datacenter = {:?}`",
                         shared.datacenter
                     )));
                 }

@@ -235,7 +235,10 @@ fn respond(query: &[u8], zones: &Zones, local: IpAddr, is_tcp: bool) -> Option<V
                 })
             }
             (Some(labels), rtype) => {
-                let labels = strip(labels, &zones.datacenter).unwrap_or(labels);
+                // Consul also spells the data centre as `dc1.dc`.
+                let local = |labels| strip(labels, &zones.datacenter);
+                let labels =
+                    strip(labels, "dc").and_then(local).or_else(|| local(labels)).unwrap_or(labels);
                 find(labels, rtype, zone, catalog, zones.addresses_max)
             }
         },

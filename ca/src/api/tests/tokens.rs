@@ -125,6 +125,33 @@ impl Site {
 type TestResult = Result<(), Box<dyn std::error::Error>>;
 
 #[test]
+fn key_is_chosen_by_its_purpose_and_by_the_name_in_the_token() -> TestResult {
+    let (named, unnamed) = (json!({ "alg": "ES256", "kid": "1" }), json!({ "alg": "ES256" }));
+    for (header, (field, value), is_accepted) in [
+        (&unnamed, ("use", json!("sig")), true),
+        (&named, ("key_ops", json!(["verify"])), true),
+        (&named, ("alg", json!("ES256")), true),
+        (&named, ("kid", json!("2")), false),
+        (&named, ("use", json!("enc")), false),
+        (&unnamed, ("key_ops", json!(["encrypt"])), false),
+        (&named, ("alg", json!("ECDH-ES")), false),
+    ] {
+        let site = Site::new();
+        let mut key = jwk(&site.issuer);
+        key[field] = value;
+
+        let mut trust = Trust::clone(&site.service.trust.lock().expect("not poisoned"));
+        let keys = json!({ "keys": [jwk(&generate_key()), key] });
+        trust.set_keys("https://a", keys.to_string().as_bytes())?;
+        site.service.set_trust(trust);
+
+        let token = sign(&site.issuer, header, &site.claims("a"));
+        assert_eq!(site.enrol(&token, &generate_key()).is_ok(), is_accepted, "{header} {key}");
+    }
+    Ok(())
+}
+
+#[test]
 fn workload_keeps_one_identity_even_after_it_expired() -> TestResult {
     let (mut site, key) = (Site::new(), generate_key());
     let first = site.enrol(&site.token("a"), &key)?;
