@@ -216,7 +216,10 @@ impl Ca {
             *signer = Arc::new(authority);
         }
 
-        self.write_root()?;
+        // The change has been made, so this must not look like its failure. The file is only a copy.
+        if let Err(error) = self.write_root() {
+            tracing::error!(%error, "failed to update the root's file; the CA repeats that when it is opened");
+        }
         Ok(list)
     }
 }

@@ -407,8 +407,7 @@ fn watch_runs_the_command_on_changes_and_outlasts_a_restart() {
     let world = World::new();
     let mut agent = agent(&world, &[]);
     let watch = |args: &[&str]| {
-        let args =
-            [&["watch", "--dir", agent.dir()], args, &["--", "sh", "-c", "cat; exit 1"]].concat();
+        let args = [&["watch", "--dir", agent.dir()], args, &["--", "sh", "-c", "cat"]].concat();
         Process::start(&world, "watch", &args)
     };
     let (services, members) = (watch(&["--service", "web"]), watch(&[]));
@@ -428,9 +427,46 @@ fn watch_runs_the_command_on_changes_and_outlasts_a_restart() {
     agent.api("DELETE agent/services/web", "").expect(200);
     assert_eq!(runs(&services, 3), json!([]));
     assert_eq!(debounced.lines().len(), 1);
-    assert!(services.output()[1].contains("sh failed"));
     world.run(&["watch", "--dir", agent.dir(), "--service", "Web", "--", "true"]).expect_code(2);
     world.run(&["watch", "--dir", agent.dir(), "--", "no-such-program"]).expect_code(2);
+}
+
+#[test]
+fn watch_repeats_a_command_that_fails_or_is_missing() {
+    let world = World::new();
+    let (agent, program) = (agent(&world, &[]), world.path("program"));
+    let replace = |target: &str| {
+        _ = fs::remove_file(&program);
+        std::os::unix::fs::symlink(target, &program).unwrap();
+    };
+
+    replace("/usr/bin/false");
+    let args = ["watch", "--dir", agent.dir(), "--service=web", "--", program.to_str().unwrap()];
+    let watch = Process::start(&world, "watch", &args);
+    for (warning, next) in [("program failed", "/no/such/file"), ("failed to run", "/bin/cat")] {
+        wait_for(warning, || watch.output()[1].contains(warning).then_some(()));
+        replace(next);
+    }
+    assert_eq!(wait_for("the command runs again", || watch.lines().pop()), json!([]));
+}
+
+#[test]
+fn stalled_uploads_share_one_budget_and_delay_no_small_request() {
+    let world = World::new();
+    let agent = agent(&world, &[]);
+    let upload = || {
+        let mut stream = agent.connect();
+        http::send(&mut stream, "POST", "/v1/sign", &["Content-Length: 1048576"], "");
+        stream.set_write_timeout(Some(std::time::Duration::from_secs(2))).unwrap();
+        stream.write_all(&vec![0; (1 << 20) - 1]).map(|()| stream)
+    };
+
+    let stalled = Vec::from_iter((0..100).map_while(|_| upload().ok()));
+    assert_eq!(stalled.len(), 64);
+    agent.api("PUT agent/services/web", r#"{"port":80}"#).expect(200);
+
+    drop(stalled);
+    agent.api("POST sign", &"x".repeat(1 << 20)).expect(200);
 }
 
 #[test]

@@ -26,6 +26,7 @@ mod programs;
 mod record;
 mod revoke;
 mod rotate;
+mod saved_files;
 mod secrets;
 mod services;
 mod supervisor;

@@ -3,11 +3,16 @@
 use super::args::RunningAgent;
 use crate::{
     api::{client::Api, model::RevocationsRow},
-    output::{BAD, DIM, Out, error::bad_input, paint, timestamp},
+    output::{
+        BAD, DIM, Out,
+        error::{bad_input, unreadable},
+        paint, timestamp,
+    },
 };
 use axum::http::Method;
 use clap::Args;
 use ifrit_ca::lists_from_pem;
+use ifrit_driver::host::text;
 use ifrit_node::pki::pem;
 use std::{
     fs,
@@ -37,9 +42,12 @@ pub(crate) struct RevocationsArgs {
 pub(crate) fn run(args: &RevocationsArgs, out: Out) -> anyhow::Result<()> {
     let row = match &args.import {
         Some(file) => {
-            let list = fs::read_to_string(file).map_err(|error| {
-                bad_input(format!("failed to read {}: {error}", file.display()))
-            })?;
+            // The lists are signed, so the file may belong to any user.
+            let bytes =
+                fs::File::open(file).and_then(|file| text::read_up_to(file, text::FILE_MAX));
+            let list = bytes
+                .and_then(|bytes| text::decode(&bytes))
+                .map_err(|error| unreadable(file.display(), &error))?;
             import(args.agent.dir(), list)?
         }
         None => args.agent.api().get(PATH)?,

@@ -19,14 +19,16 @@ use serde_json::Value;
 use std::{
     ffi::OsString,
     io::{Seek, Write},
-    process::Command,
+    process::{Command, ExitStatus},
     sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel},
     thread,
     time::Duration,
 };
 
-/// Delay before contacting the agent again after a failure.
+/// Delay before contacting the agent, or running the command, again after a failure.
 const RETRY: Duration = Duration::from_secs(1);
+/// The command's delay doubles up to this, which bounds how long its repair goes unnoticed.
+const RETRY_MAX: Duration = Duration::from_secs(30);
 /// Duration of one blocking query.
 const WAIT: Duration = Duration::from_secs(60);
 /// Fields of a member that change without anything to act on.
@@ -41,8 +43,8 @@ Examples:
 
 The command runs once at the start and after each change, never concurrently, with your privileges. Its \
 standard input is the current state as a JSON array: the members, or the passing instances. It does not \
-run while the agent's view is incomplete. The watch survives failures of the command and restarts of the \
-agent.")]
+run while the agent's view is incomplete. A command that fails runs again after 1 to 30 s, or on the next \
+change. The watch survives restarts of the agent.")]
 pub(crate) struct WatchArgs {
     #[command(flatten)]
     pub(crate) agent: RunningAgent,
@@ -72,24 +74,24 @@ pub(crate) fn run(args: &WatchArgs) -> anyhow::Result<()> {
     let path = lookup.as_deref().unwrap_or("/v1/members");
     let changes = subscribe(args, lookup.clone());
 
-    let mut handled = None;
+    let mut handler =
+        Handler { command: &args.command, handled: None, has_run: false, retry: None };
     let mut last_error: Option<String> = None;
     loop {
         match api.get::<Value>(path) {
             Ok(state) => {
                 last_error = None;
-                let essence = Some(essence(&state));
-                if handled != essence {
-                    handle(&args.command, &state)?;
-                    handled = essence;
-                }
+                handler.on_state(&state)?;
 
-                changes.recv().context("the watch has failed")?;
+                match handler.retry {
+                    Some(delay) => _ = changes.recv_timeout(delay),
+                    None => changes.recv().context("the watch has failed")?,
+                }
                 pause(args.debounce);
                 // The next read also covers the changes that were signalled during the pause.
                 _ = changes.try_recv();
             }
-            Err(error) if handled.is_none() && exit_code(&error) == 2 => return Err(error),
+            Err(error) if !handler.has_run && exit_code(&error) == 2 => return Err(error),
             Err(error) => {
                 let message = format_error(&error);
                 if last_error.as_ref() != Some(&message) {
@@ -159,20 +161,52 @@ fn essence(state: &Value) -> Value {
     state
 }
 
-fn handle(command: &[OsString], state: &Value) -> anyhow::Result<()> {
-    // A file instead of a pipe, so that a command that does not read its input cannot block us.
-    let mut input = tempfile::tempfile().context("failed to create a temporary file")?;
-    input.write_all(format!("{state}\n").as_bytes())?;
-    input.rewind()?;
+/// The user's command.
+struct Handler<'a> {
+    command: &'a [OsString],
+    /// The [`essence`] of the state with which it last ran, unless that run failed.
+    handled: Option<Value>,
+    has_run: bool,
+    /// The delay of the next attempt, while it fails.
+    retry: Option<Duration>,
+}
 
-    let program = command[0].display();
-    let status = Command::new(&command[0]).args(&command[1..]).stdin(input).status();
-    let status = status.map_err(|error| bad_input(format!("failed to run {program}: {error}")))?;
+impl Handler<'_> {
+    /// Runs the command, unless it has handled this state. Fails only if it cannot be started at first.
+    fn on_state(&mut self, state: &Value) -> anyhow::Result<()> {
+        let essence = Some(essence(state));
+        if self.handled == essence {
+            return Ok(());
+        }
 
-    if !status.success() {
-        warn(format_args!("{program} failed ({status}); it runs again on the next change"));
+        let failure = match self.run(state) {
+            Ok(status) if status.success() => None,
+            Ok(status) => Some(format!("{} failed ({status})", self.command[0].display())),
+            Err(error) if self.has_run => Some(format_error(&error)),
+            Err(error) => return Err(error),
+        };
+        self.has_run = true;
+
+        if let Some(failure) = failure {
+            let delay = self.retry.map_or(RETRY, |last| RETRY_MAX.min(last * 2));
+            warn(format_args!("{failure}; it runs again within {delay:?}"));
+            (self.handled, self.retry) = (None, Some(delay));
+        } else {
+            (self.handled, self.retry) = (essence, None);
+        }
+        Ok(())
     }
-    Ok(())
+
+    fn run(&self, state: &Value) -> anyhow::Result<ExitStatus> {
+        // A file instead of a pipe, so that a command that does not read its input cannot block us.
+        let mut input = tempfile::tempfile().context("failed to create a temporary file")?;
+        input.write_all(format!("{state}\n").as_bytes())?;
+        input.rewind()?;
+
+        let program = &self.command[0];
+        let status = Command::new(program).args(&self.command[1..]).stdin(input).status();
+        status.map_err(|error| bad_input(format!("failed to run {}: {error}", program.display())))
+    }
 }
 
 #[expect(clippy::disallowed_methods, reason = "these threads have nothing else to do")]

@@ -40,8 +40,9 @@ impl Token {
     /// Reads the token in `path`, if that exists.
     pub(crate) fn load(path: &Path) -> anyhow::Result<Option<Self>> {
         let at = path.display();
-        let text = match host::system().read_regular(path) {
-            Ok(bytes) => String::from_utf8_lossy(&bytes).trim().to_owned(),
+        let host = host::system();
+        let text = match host.check_regular(path).and_then(|()| host.read_text(path)) {
+            Ok(text) => text.trim().to_owned(),
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(unreadable(format_args!("the token file {at}"), &error)),
         };

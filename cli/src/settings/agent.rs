@@ -17,7 +17,7 @@ use crate::{
 use clap::{ArgAction, Args};
 use ifrit_core::ADDRS_MAX;
 use ifrit_driver::{
-    driver::is_unrelated_file, host::read_trusted, service::SERVICES_MAX, store::CERTIFICATE_FILE,
+    driver::is_unrelated_file, host, service::SERVICES_MAX, store::CERTIFICATE_FILE,
 };
 use ifrit_node::{
     Tags,
@@ -456,7 +456,9 @@ impl AgentSettings {
         if file.to_string_lossy().contains("-----BEGIN") {
             return Err(bad_input("--open takes the path of root.pem, not its contents"));
         }
-        read_trusted(file).map(Some).map_err(|error| unreadable(file.display(), &error))
+        let secret =
+            host::system().read_text(file).map_err(|error| unreadable(file.display(), &error))?;
+        Ok(Some(secret.into()))
     }
 
     pub(crate) fn is_enrolled(&self) -> bool {
@@ -480,8 +482,8 @@ impl AgentSettings {
             return Ok(());
         };
 
-        self.join = match read_trusted(file.as_ref()) {
-            Ok(invite) => Some(Secret(String::from_utf8_lossy(&invite).into())),
+        self.join = match host::system().read_text(file.as_ref()) {
+            Ok(invite) => Some(Secret(invite)),
             // An enrolled agent does not need the invite, so the user may have deleted the file.
             Err(error) if is_enrolled => {
                 tracing::warn!(

@@ -4,10 +4,9 @@ use super::{
     flags::{Settings, arguments},
     service::advise,
 };
-use crate::output::error::bad_input;
-use anyhow::Context;
+use crate::output::error::{bad_input, unreadable};
 use clap::ArgMatches;
-use ifrit_driver::host::{check_trusted, read_trusted};
+use ifrit_driver::host::{self, check_trusted};
 use std::{collections::BTreeMap, io::ErrorKind, path::PathBuf};
 use toml::de::{DeTable, Error};
 
@@ -52,14 +51,10 @@ impl<S: Settings> File<S> {
             check_trusted(dir, &[]).map_err(|error| bad_input(error.to_string()))?;
         }
 
-        match read_trusted(&path).map(String::from_utf8) {
-            Ok(Ok(text)) => Self::read(path, &text).map(Some),
-            Ok(Err(_)) => Err(bad_input(format!("{}: invalid UTF-8", path.display()))),
-            Err(error) if error.kind() == ErrorKind::PermissionDenied => {
-                Err(bad_input(format!("failed to read {}: {error}", path.display())))
-            }
+        match host::system().read_text(&path) {
+            Ok(text) => Self::read(path, &text).map(Some),
             Err(error) if error.kind() != ErrorKind::NotFound => {
-                Err(error).with_context(|| format!("failed to read {}", path.display()))
+                Err(unreadable(path.display(), &error))
             }
             Err(_) if named.is_none() => Ok(None),
             Err(_) => Err(bad_input(format!(

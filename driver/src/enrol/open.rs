@@ -6,6 +6,7 @@ use super::{
 };
 use crate::{
     host,
+    host::text,
     store::{
         Store, StoreError,
         pem::{parse_certificates, parse_key},
@@ -110,8 +111,8 @@ pub fn join_open_cluster_in(secret: &[u8], store: &Store) -> Result<Identity, Op
 /// Derives the identity for `key`. The result is deterministic.
 pub(crate) fn identity_for_key(secret: &[u8], key: P256Signer) -> Result<Identity, OpenError> {
     let root = parse_root(secret)?;
-    let der = root.der().to_vec();
-    let root_key = root.derived_key().map_or_else(|| parse_key(secret), Ok).map_err(damaged)?;
+    let (der, text) = (root.der().to_vec(), decode(secret)?);
+    let root_key = root.derived_key().map_or_else(|| parse_key(&text), Ok).map_err(damaged)?;
     let authority = Authority::open(root_key, &der)
         .map_err(|_| damaged("its key belongs to another certificate"))?;
 
@@ -122,8 +123,12 @@ pub(crate) fn identity_for_key(secret: &[u8], key: P256Signer) -> Result<Identit
     Ok(Identity::new(&der, &certificate, key).expect("certificate was just issued for this key"))
 }
 
+fn decode(secret: &[u8]) -> Result<String, OpenError> {
+    text::decode(secret).map_err(|_| damaged(text::NOT_TEXT))
+}
+
 fn parse_root(secret: &[u8]) -> Result<Root, OpenError> {
-    let der = parse_certificates(secret).map_err(damaged)?.swap_remove(0);
+    let der = parse_certificates(&decode(secret)?).map_err(damaged)?.swap_remove(0);
     let root = Root::parse(&der, &RingVerifier)?;
     if !root.is_open() {
         return Err(OpenError::NotOpen(root.params.id));

@@ -86,12 +86,12 @@ pub(super) fn request_enrolment(
 pub(super) fn read_token(
     host: &dyn Host,
     PlatformToken { file, .. }: &PlatformToken,
-) -> Result<Vec<u8>, Reason> {
+) -> Result<String, Reason> {
     let file_error = |cause| Reason::TokenFile { path: file.clone(), cause };
-    let token = host.read(file).map_err(file_error)?;
+    let token = host.read_text(file).map_err(file_error)?.trim().to_owned();
 
     // The platform may be in the middle of writing the file, so this error is temporary too.
-    if token.trim_ascii().is_empty() {
+    if token.is_empty() {
         return Err(file_error(std::io::Error::other("the file is empty")));
     }
     Ok(token)
@@ -101,13 +101,13 @@ pub(super) fn read_token(
 pub(super) fn request_with_token(
     host: &dyn Host,
     PlatformToken { ca, fingerprint, .. }: &PlatformToken,
-    token: &[u8],
+    token: &str,
     key: &P256Signer,
     previous: Option<&[u8]>,
     addr: Option<Contact>,
     now: Wall,
 ) -> Result<Enrolment, Reason> {
-    let secret = String::from_utf8_lossy(token).trim().to_owned();
+    let secret = token.to_owned();
     let previous = previous.map(|der| Bytes(der.to_vec()));
     let body = EnrolRequest { secret, csr: Bytes(generate_csr(key)), addr, previous };
 

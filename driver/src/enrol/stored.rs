@@ -165,7 +165,7 @@ fn obtain_with_token(
     let jwt = read_token(store.host(), token);
     if let Some(identity) = &stored {
         // `None` if the token is unreadable or malformed.
-        let is_own = jwt.as_ref().ok().and_then(|jwt| is_token_of(jwt, &identity.id()));
+        let is_own = jwt.as_ref().ok().and_then(|jwt| is_token_of(jwt.as_bytes(), &identity.id()));
         if is_revoked && is_own == Some(true) {
             return Err(Reason::Revoked);
         }
@@ -226,7 +226,7 @@ fn discard_identity(store: &Store, is_workload: bool) -> Result<(), StoreError> 
 /// A member that has started without a readable token may have another workload's identity. It must
 /// then be restarted, which enrols it anew.
 pub fn has_token_of(token: &PlatformToken, member: &MemberId) -> Option<bool> {
-    is_token_of(&read_token(&System, token).ok()?, member)
+    is_token_of(read_token(&System, token).ok()?.as_bytes(), member)
 }
 
 /// Returns whether a token names the workload of `member`, or `None` if it is malformed.

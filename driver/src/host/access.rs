@@ -1,9 +1,10 @@
 //! Checks that no other local user controls a directory or key, as ssh does.
 #![expect(clippy::disallowed_methods, reason = "this is part of `System`")]
 
+use super::text;
 use std::{
     fs::{File, Metadata},
-    io::{self, Read},
+    io,
     path::{Path, PathBuf},
 };
 
@@ -44,23 +45,20 @@ pub fn check_trusted(dir: &Path, files: &[&str]) -> Result<(), Untrusted> {
 
 /// Reads a file or pipe that only this user and root can modify, by the rules of [`check_trusted`].
 /// It checks the open descriptor, so the file cannot be swapped after the check.
-///
-/// # Errors
-/// Fails if the file is unreadable, or with [`io::ErrorKind::PermissionDenied`] if it is not
-/// trusted.
-pub fn read_trusted(path: &Path) -> io::Result<Vec<u8>> {
-    let mut file = File::open(path)?;
+/// Fails with [`io::ErrorKind::PermissionDenied`] if it is not trusted.
+pub(super) fn read_trusted(path: &Path) -> io::Result<Vec<u8>> {
+    let file = File::open(path)?;
+    let metadata = file.metadata()?;
     let dir = path.with_file_name(".");
-    if let Some(problem) = problem(path, Some(file.metadata()?), &dir) {
+    if let Some(problem) = problem(path, Some(metadata.clone()), &dir) {
         return Err(io::Error::new(
             io::ErrorKind::PermissionDenied,
             format!("refusing to use it: {problem}"),
         ));
     }
 
-    let mut bytes = Vec::new();
-    file.read_to_end(&mut bytes)?;
-    Ok(bytes)
+    // A member's own state may be larger. A pipe or device has no size, and may never end.
+    text::read_up_to(file, metadata.len().max(text::FILE_MAX))
 }
 
 /// Describes how another user controls `path`, if one does. `target` is its metadata after

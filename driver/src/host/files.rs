@@ -20,15 +20,24 @@ impl dyn Host {
         self.metadata(path).is_ok()
     }
 
-    /// Like [`Host::read`], but rejects a pipe or device, which could block forever.
+    /// Like [`Host::read`], but rejects a pipe or device.
     ///
     /// # Errors
     /// Fails if the file is unreadable, not trusted or not a regular file.
     pub fn read_regular(&self, path: &Path) -> io::Result<Vec<u8>> {
+        self.check_regular(path)?;
+        self.read(path)
+    }
+
+    /// Rejects a pipe or device, whose reading could block forever.
+    ///
+    /// # Errors
+    /// Fails unless `path` is a regular file.
+    pub fn check_regular(&self, path: &Path) -> io::Result<()> {
         if self.metadata(path)?.kind != FileKind::File {
             return Err(io::Error::other("not a regular file"));
         }
-        self.read(path)
+        Ok(())
     }
 
     /// Atomically replaces the contents of `path` with `bytes`, which only this user can then read.

@@ -7,9 +7,11 @@ mod access;
 mod files;
 mod probe;
 mod system;
+#[doc(hidden)]
+pub mod text;
 
 pub use self::{
-    access::{Untrusted, check_trusted, read_trusted},
+    access::{Untrusted, check_trusted},
     system::{System, TimedStream},
 };
 

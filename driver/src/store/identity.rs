@@ -130,9 +130,9 @@ impl<'a> IdentityFiles<'a> {
 
         // The file may be the secret of an open cluster, whose key must not be lost.
         let root = root_pem(&identity.root);
-        let certificates = |pem: &[u8]| parse_certificates(pem).ok();
+        let certificates = |pem: &str| parse_certificates(pem).ok();
         let existing = read(self.host, &self.dir.join(ROOT_FILE)).unwrap_or_default();
-        if certificates(&existing) != certificates(root.as_bytes()) {
+        if certificates(&existing) != certificates(&root) {
             self.write(ROOT_FILE, &root)?;
         }
         self.save_certificate(identity.certificate.der())
@@ -182,8 +182,10 @@ fn damaged(path: &Path, what: &str) -> IdentityError {
     IdentityError::Damaged { path: path.into(), what: what.to_owned() }
 }
 
-fn read(host: &dyn Host, path: &Path) -> Result<Vec<u8>, IdentityError> {
-    host.read_regular(path).map_err(|cause| match cause.kind() {
+fn read(host: &dyn Host, path: &Path) -> Result<String, IdentityError> {
+    let text = host.check_regular(path).and_then(|()| host.read_text(path));
+    text.map_err(|cause| match cause.kind() {
+        io::ErrorKind::InvalidData => damaged(path, &cause.to_string()),
         io::ErrorKind::NotFound => IdentityError::Missing(path.into()),
         _ => IdentityError::Io { path: path.into(), cause },
     })

@@ -9,9 +9,10 @@ use rustls_pki_types::{
 };
 
 /// Returns all certificates, of which there is at least one.
-pub(crate) fn parse_certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, &'static str> {
-    let certificates: Vec<_> =
-        CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().map_err(describe)?;
+pub(crate) fn parse_certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, &'static str> {
+    let certificates: Vec<_> = CertificateDer::pem_slice_iter(pem.as_bytes())
+        .collect::<Result<_, _>>()
+        .map_err(describe)?;
     if certificates.is_empty() {
         Err("it has no PEM section CERTIFICATE")
     } else {
@@ -20,8 +21,8 @@ pub(crate) fn parse_certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'stati
 }
 
 /// Returns the first private key.
-pub(crate) fn parse_key(pem: &[u8]) -> Result<P256Signer, &'static str> {
-    let der = PrivatePkcs8KeyDer::pem_slice_iter(pem).next();
+pub(crate) fn parse_key(pem: &str) -> Result<P256Signer, &'static str> {
+    let der = PrivatePkcs8KeyDer::pem_slice_iter(pem.as_bytes()).next();
     let der = der.ok_or("it has no PEM section PRIVATE KEY")?.map_err(describe)?;
 
     let secret =

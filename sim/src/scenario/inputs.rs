@@ -1,16 +1,13 @@
 //! The files from which scenarios are read.
 
+use ifrit_driver::host::text;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, btree_map::Entry},
     fs::File,
-    io::{self, Read},
+    io,
     path::{Path, PathBuf},
 };
-
-/// Maximum size of a file. A fault trace of this size has about two million rows, which all become
-/// timeline entries.
-const BYTES_MAX: u64 = 64 << 20;
 
 /// Reads each file once, so that all runs of an experiment see the same contents.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -23,10 +20,6 @@ impl Inputs {
             Entry::Vacant(entry) => entry,
         };
 
-        let mut bytes = Vec::new();
-        if File::open(path)?.take(BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > BYTES_MAX {
-            return Err(io::Error::other(format!("exceeds {BYTES_MAX} bytes")));
-        }
-        Ok(entry.insert(bytes))
+        Ok(entry.insert(text::read_up_to(File::open(path)?, text::FILE_MAX)?))
     }
 }

@@ -409,7 +409,7 @@ impl Scenario {
         if markers.iter().any(|marker| bytes.starts_with(marker)) {
             return Err(error("this is a trace, not a scenario: use `replay` or `report`".into()));
         }
-        String::from_utf8(bytes.to_vec()).map_err(|failure| error(failure.to_string()))
+        ifrit_driver::host::text::decode(bytes).map_err(|failure| error(failure.to_string()))
     }
 
     /// Parses and validates a scenario. `members` overrides the member count in the text.

@@ -8,7 +8,7 @@ use crate::{
     },
     http::{
         ApiError,
-        extract::{NoParams, Params, Payload, Segment},
+        extract::{NoParams, Params, Segment, TextBody},
     },
     settings::{tags, values::Span},
 };
@@ -251,7 +251,7 @@ pub(super) async fn revocations(
 pub(super) async fn import_revocations(
     agent: Agent,
     _: NoParams,
-    Payload(list): Payload,
+    TextBody(list): TextBody,
 ) -> Result<Json<RevocationsRow>, ApiError> {
-    queries::revocations(&agent.client, Some(&String::from_utf8_lossy(&list))).await.map(Json)
+    queries::revocations(&agent.client, Some(&list)).await.map(Json)
 }

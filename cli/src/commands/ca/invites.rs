@@ -10,6 +10,7 @@ use crate::{
     output::{DIM, GOOD, Out, WARN, error::bad_input, timestamp},
     settings::values::parse_duration,
 };
+use anyhow::Context;
 use clap::Args;
 use ifrit_ca::{InviteRow, InviteState, wall};
 use serde_json::json;
@@ -97,7 +98,7 @@ pub(super) fn invite(args: &InviteArgs, out: Out) -> anyhow::Result<()> {
     out.print(
         &json!({ "invite": invite, "id": id, "ca": ca, "uses": args.uses, "valid_for_ms": expires_ms }),
         &invite,
-    )
+    ).with_context(|| format!("created invite {id}, but failed to print it; withdraw it with `ifrit ca uninvite`"))
 }
 
 pub(super) fn invites(args: &InvitesArgs, out: Out) -> anyhow::Result<()> {

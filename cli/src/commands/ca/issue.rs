@@ -9,9 +9,10 @@ use crate::{
     output::{BOLD, DIM, Out, error::bad_input, paint},
     settings::directory::check_no_ca,
 };
+use anyhow::Context;
 use clap::Args;
 use ifrit_core::crypto::Signer;
-use ifrit_driver::store::{KEY_FILE, Store, StoreError, save_identity};
+use ifrit_driver::store::{Store, StoreError, load_existing_key, save_identity, save_key};
 use ifrit_node::{
     Contacts,
     pki::{Identity, generate_key},
@@ -44,14 +45,17 @@ pub(super) fn run(args: &IssueArgs, out: Out) -> anyhow::Result<()> {
         | StoreError::Untrusted(_) => bad_input(error.to_string()),
         error => error.into(),
     })?;
-    if !matches!(store.identity(), Ok(None)) || args.out.join(KEY_FILE).exists() {
+    if !matches!(store.identity(), Ok(None)) {
         return Err(bad_input(format!(
-            "{} already contains an identity or a key: choose a different directory for the new member",
+            "{} already contains an identity: choose a different directory for the new member",
             args.out.display()
         )));
     }
 
-    let key = generate_key();
+    // The CA gives a key that it knows the same id and name, so a repetition resumes with the saved key.
+    let key = load_existing_key(&args.out)?.unwrap_or_else(generate_key);
+    save_key(&key, &args.out)?;
+
     let request = Request::Issue { key: key.public_key().0.to_vec(), grant: args.grant.grant() };
     let Response::Issued { certificate, root, contacts, ca } = call(&args.dir, &request)? else {
         return unexpected();
@@ -59,13 +63,19 @@ pub(super) fn run(args: &IssueArgs, out: Out) -> anyhow::Result<()> {
     let identity = Identity::new(&root, &certificate, key)?;
     let seed_flag = if contacts.is_empty() { " --seed-addr HOST:PORT" } else { "" };
 
-    store.save_contacts(Contacts { addrs: contacts, others: None })?;
-    if let Some(ca) = ca {
-        store.save_ca(&ca)?;
-    }
-    save_identity(&identity, &args.out)?;
-
     let id = identity.id();
+
+    let save = || {
+        store.save_contacts(Contacts { addrs: contacts, others: None })?;
+        if let Some(ca) = ca {
+            store.save_ca(&ca)?;
+        }
+        anyhow::Ok(save_identity(&identity, &args.out)?)
+    };
+    save().with_context(|| {
+        format!("issued member {id}, but failed to save it; repeat this command")
+    })?;
+
     let dir = args.out.display();
     out.print(
         &json!({ "id": id.to_string(), "dir": args.out, "not_after_ms": identity.certificate.not_after.as_unix_millis() }),
@@ -74,5 +84,5 @@ pub(super) fn run(args: &IssueArgs, out: Out) -> anyhow::Result<()> {
             paint(BOLD, id),
             paint(DIM, format!("To start it: ifrit agent --dir {dir}{seed_flag}"))
         ),
-    )
+    ).with_context(|| format!("created member {id} in {dir}"))
 }

@@ -17,17 +17,20 @@ use axum::{
 use futures_util::future::join_all;
 use ifrit_ca::{Trust, TrustRule};
 use ifrit_core::certificate::Root;
-use ifrit_driver::host::read_trusted;
+use ifrit_driver::host;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    env,
+    env, io,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
 };
-use tokio::{net::TcpStream, time::timeout};
+use tokio::{
+    net::{TcpStream, lookup_host},
+    time::timeout,
+};
 use tokio_rustls::rustls::{
     RootCertStore,
     pki_types::{CertificateDer, pem::PemObject},
@@ -39,8 +42,10 @@ const KUBERNETES: &str = "kubernetes";
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// See OpenID Connect Discovery 1.0, section 4.
 const DISCOVERY: &str = "/.well-known/openid-configuration";
-/// Timeout for one request, so that a silent issuer barely delays the keys of the others.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for one request. glibc waits 5 s for each of up to three name servers.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+/// Time for connecting, which the addresses of a name share.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum size of a response. A key takes at most a few kilobytes.
 const RESPONSE_MAX: usize = 1024 * 1024;
 
@@ -129,7 +134,8 @@ impl Issuers {
 
     /// Replaces the rules by those in `path`, and forgets the keys that they no longer use.
     pub(super) fn read(&mut self, path: &Path) -> anyhow::Result<()> {
-        let text = read_trusted(path)
+        let text = host::system()
+            .read_text(path)
             .map_err(|error| unreadable(format_args!("the rules in {}", path.display()), &error))?;
         let file = self.parse(path, &text).map_err(|error| {
             bad_input(format!("not applying the rules in {}: {error:#}", path.display()))
@@ -147,11 +153,11 @@ impl Issuers {
     }
 
     /// Parses and validates `text`, the contents of the trust file at `path`.
-    fn parse(&self, path: &Path, text: &[u8]) -> anyhow::Result<TrustFile> {
+    fn parse(&self, path: &Path, text: &str) -> anyhow::Result<TrustFile> {
         // The error's own text quotes the line, and the file may be a secret that was named by mistake.
-        let mut file: TrustFile = toml::from_slice(text).map_err(|error| {
+        let mut file: TrustFile = toml::from_str(text).map_err(|error| {
             let before = &text[..error.span().map_or(0, |span| span.start)];
-            let line = 1 + before.iter().filter(|byte| **byte == b'\n').count();
+            let line = 1 + before.matches('\n').count();
             anyhow::anyhow!("line {line}: {}", error.message())
         })?;
         // Key files are relative to the trust file's directory.
@@ -171,6 +177,18 @@ impl Issuers {
             file.check_cluster(url)?;
         }
         Ok(file)
+    }
+
+    /// Fails if a file of keys is unreadable, or is not a JWK set.
+    pub(super) fn check_files(&self) -> anyhow::Result<()> {
+        for (issuer, file) in &self.file.keys {
+            let keys =
+                read(file).map_err(|error| bad_input(format!("failed to read {error:#}")))?;
+            Trust::default().set_keys(issuer, keys.as_bytes()).map_err(|error| {
+                bad_input(format!("{} is not a JWK set (line {})", file.display(), error.line()))
+            })?;
+        }
+        Ok(())
     }
 
     /// Fetches the keys of all issuers. Returns the errors.
@@ -279,7 +297,7 @@ async fn send(
             .header(header::HOST, target.authority.unwrap_or_default())
             .header(header::USER_AGENT, "ifrit-ca");
 
-        let stream = TcpStream::connect((&*target.host, target.port)).await?;
+        let stream = connect(&target.host, target.port).await?;
         let stream = tls::connect(stream, &target.host, Some(roots)).await?;
 
         let response = client::send(stream, request.body(body.into())?).await?;
@@ -294,13 +312,28 @@ async fn send(
         .context(url.to_owned())
 }
 
-/// Reads a file of the pod's service account.
-fn account(file: &str) -> anyhow::Result<String> {
-    Ok(String::from_utf8(read(&Path::new(ACCOUNT).join(file))?)?.trim().into())
+/// Connects to the first address of `host` that responds.
+async fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
+    let addrs = Vec::from_iter(lookup_host((host, port)).await?);
+
+    let mut last_error = io::Error::other("the name has no address");
+    for addr in &addrs {
+        match timeout(CONNECT_TIMEOUT / addrs.len() as u32, TcpStream::connect(addr)).await {
+            Ok(Ok(stream)) => return Ok(stream),
+            Ok(Err(error)) => last_error = error,
+            Err(elapsed) => last_error = elapsed.into(),
+        }
+    }
+    Err(last_error)
 }
 
-fn read(file: &Path) -> anyhow::Result<Vec<u8>> {
-    read_trusted(file).with_context(|| file.display().to_string())
+/// Reads a file of the pod's service account.
+fn account(file: &str) -> anyhow::Result<String> {
+    Ok(read(&Path::new(ACCOUNT).join(file))?.trim().into())
+}
+
+fn read(file: &Path) -> anyhow::Result<String> {
+    host::system().read_text(file).with_context(|| file.display().to_string())
 }
 
 #[cfg(test)]

@@ -80,6 +80,7 @@ pub(super) fn revoke(args: &RevokeArgs, out: Out) -> anyhow::Result<()> {
         Some(id) => Request::RevokeInvite { id, reason },
         None => Request::Revoke { member, reason, unknown: args.unknown },
     };
+    check_writable(args.out.as_deref())?;
     let Response::Revoked { members, list, sequence, mut invite, without_rule } =
         call(&args.dir, &request)?
     else {
@@ -91,23 +92,19 @@ pub(super) fn revoke(args: &RevokeArgs, out: Out) -> anyhow::Result<()> {
         None => (format!("member {}", members.concat()), json!(members.concat())),
     };
 
+    let done = format!("revoked {subject}");
+
     // An invite may seem expired only because the clock is ahead.
     if args.uninvite
         && let Some(row) = &mut invite
         && row.state != InviteState::Withdrawn
     {
-        call(&args.dir, &Request::Uninvite { id: row.id.clone() })?;
+        call(&args.dir, &Request::Uninvite { id: row.id.clone() })
+            .with_context(|| format!("{done}, but failed to withdraw invite {}", row.id))?;
         row.state = InviteState::Withdrawn;
     }
 
-    if let Some(file) = &args.out {
-        write(file, &list)?;
-    }
-    if let Some(dir) = &args.notify {
-        import(dir, list).with_context(|| {
-            format!("revoked {subject}, but failed to send the list to the agent")
-        })?;
-    }
+    deliver(list, args.out.as_deref(), args.notify.as_deref(), &done)?;
 
     let next = next_step(args);
     let admitted = match &invite {
@@ -120,7 +117,7 @@ pub(super) fn revoke(args: &RevokeArgs, out: Out) -> anyhow::Result<()> {
     out.print(
         &json!({ "revoked": revoked, "sequence": sequence, "notified": args.notify.is_some(), "invite": invite, "without_rule": without_rule }),
         format!("Revoked {}.\n{admitted}{}", paint(BOLD, &subject), paint(DIM, next)),
-    )
+    ).context(done)
 }
 
 /// Explains how the new list reaches the agents.
@@ -192,6 +189,38 @@ pub(super) fn revocations(args: &RevocationsArgs, out: Out) -> anyhow::Result<()
     print(&row, out)
 }
 
-pub(super) fn write(file: &Path, list: &str) -> anyhow::Result<()> {
+/// Fails if `file` cannot be written, and leaves it as it was. This precedes a change that cannot be
+/// undone.
+pub(super) fn check_writable(file: Option<&Path>) -> anyhow::Result<()> {
+    let Some(file) = file else { return Ok(()) };
+
+    let is_new = file.symlink_metadata().is_err();
+    let opened = fs::File::options().append(true).create(true).open(file);
+    let checked = opened.and_then(|_| if is_new { fs::remove_file(file) } else { Ok(()) });
+    checked.map_err(|error| {
+        bad_input(format!("failed to write {}: {error}; nothing was changed", file.display()))
+    })
+}
+
+/// Passes on the lists after a change, which `done` describes.
+pub(super) fn deliver(
+    list: String,
+    file: Option<&Path>,
+    agent: Option<&Path>,
+    done: &str,
+) -> anyhow::Result<()> {
+    if let Some(file) = file {
+        write(file, &list).with_context(|| {
+            format!("{done}, but failed to export the list; use `ifrit ca revocations --out`")
+        })?;
+    }
+    if let Some(dir) = agent {
+        import(dir, list)
+            .with_context(|| format!("{done}, but failed to send the list to the agent"))?;
+    }
+    Ok(())
+}
+
+fn write(file: &Path, list: &str) -> anyhow::Result<()> {
     fs::write(file, list).with_context(|| format!("failed to write {}", file.display()))
 }

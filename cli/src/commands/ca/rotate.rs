@@ -2,13 +2,10 @@
 
 use super::{
     admin::{Request, Response, call, unexpected},
-    revoke::write,
+    revoke::{check_writable, deliver},
 };
 use crate::{
-    commands::{
-        args::{CA_DIR, Preset},
-        revocations::import,
-    },
+    commands::args::{CA_DIR, Preset},
     output::{BOLD, DIM, Out, error::bad_input, format_ms, hex, paint, timestamp},
     settings::values::parse_duration,
 };
@@ -95,6 +92,8 @@ pub(super) fn run(args: &RotateArgs, out: Out) -> anyhow::Result<()> {
         ));
     }
 
+    check_writable(args.out.as_deref())?;
+
     let to_ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let request = Request::Rotate { overlap_ms: args.overlap.map(to_ms), change };
     let Response::Rotated { fingerprint, until_ms, patience_ms, values_rate, list } =
@@ -103,14 +102,15 @@ pub(super) fn run(args: &RotateArgs, out: Out) -> anyhow::Result<()> {
         return unexpected();
     };
 
-    if let Some(file) = &args.out {
-        write(file, &list)?;
-    }
-    if let Some(dir) = &args.notify {
-        import(dir, list).context("rotated the root, but failed to send it to the agent")?;
-    }
-
     let dir = args.dir.display();
+    let done = match until_ms {
+        Some(_) => {
+            format!("replaced the key (back up {dir} now: older backups contain the old key)")
+        }
+        None => "changed the parameters".to_owned(),
+    };
+    deliver(list, args.out.as_deref(), args.notify.as_deref(), &done)?;
+
     let next = next_step(args);
     let patience = paint(BOLD, format_ms(patience_ms.into()));
     let rate = paint(BOLD, format!("{values_rate} B/s"));
@@ -141,7 +141,7 @@ pub(super) fn run(args: &RotateArgs, out: Out) -> anyhow::Result<()> {
         "values_rate": values_rate,
         "notified": args.notify.is_some(),
     });
-    out.print(&json, text)
+    out.print(&json, text).context(done)
 }
 
 /// Explains what happens to the certificates from the old key.

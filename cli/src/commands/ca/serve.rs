@@ -76,6 +76,7 @@ pub(super) fn run(args: &ServeArgs, out: Out) -> anyhow::Result<()> {
     let settings = loaded.start()?;
     let issuers = check(&settings)?;
     if args.check {
+        issuers.check_files()?;
         return verify_database(&settings, out);
     }
 

@@ -14,7 +14,7 @@ fn cluster() -> (Root, String) {
 }
 
 fn root_key(secret: &str) -> P256Signer {
-    parse_key(secret.as_bytes()).expect("the secret has a key")
+    parse_key(secret).expect("the secret has a key")
 }
 
 #[test]

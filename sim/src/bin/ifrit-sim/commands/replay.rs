@@ -77,8 +77,8 @@ pub(super) fn about(file: &Path, error: impl std::fmt::Display) -> String {
 fn replay_simulation(args: &Args, bytes: &[u8]) -> CommandResult {
     let file = &args.files[0];
     let neither = "this is neither a recording (`ifrit agent --record`) nor a trace (`ifrit-sim run --trace`)";
-    let text = std::str::from_utf8(bytes).map_err(|_| about(file, neither))?;
-    let trace = Trace::read(text).map_err(|error| about(file, error))?;
+    let text = ifrit_driver::host::text::decode(bytes).map_err(|_| about(file, neither))?;
+    let trace = Trace::read(&text).map_err(|error| about(file, error))?;
 
     let header = &trace.header;
     let scenario = Scenario::parse(&header.path, &header.scenario, None)

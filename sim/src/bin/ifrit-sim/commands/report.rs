@@ -61,8 +61,9 @@ pub(crate) fn run(args: &Args) -> CommandResult {
     match contents.iter().position(|bytes| !timeline::is_recording(bytes)) {
         None => report_recordings(args, &timeline::recordings(&args.files, contents)?),
         Some(_) if contents.len() == 1 => {
-            let text = std::str::from_utf8(&contents[0]).map_err(|error| about(first, error))?;
-            let trace = Trace::read(text).map_err(|error| about(first, error))?;
+            let text = ifrit_driver::host::text::decode(&contents[0])
+                .map_err(|error| about(first, error))?;
+            let trace = Trace::read(&text).map_err(|error| about(first, error))?;
             save(&args.out, |out| out.write_all(ifrit_sim::report_page(&trace).as_bytes()))?;
             Ok(true)
         }
