@@ -332,7 +332,10 @@ impl HttpApi {
 
         // Probes can take seconds, so the lock is released while they run.
         let mut stopped = None;
-        if contacts.others.is_some_and(|others| others > 0) {
+        let is_running = |other: &MemberId| matches!(self.ca.is_in_use(other, now.wall), Ok(true));
+        if contacts.others.is_some_and(|others| others > 0)
+            && self.presence().may_survey(is_running, now.mono)
+        {
             let running = self.ca.running(&id)?;
             let survey = self.presence().survey(&running, now.mono);
             if let Some(survey) = survey

@@ -15,6 +15,7 @@ use super::{
     error::CaError,
     restore::is_settled,
     rows::{CheckInRecord, Row},
+    uptime::Uptime,
 };
 use ifrit_core::{MemberId, RngSeed, Wall};
 use ifrit_node::{CONTACTS_MAX, Contact, Contacts};
@@ -25,10 +26,13 @@ use std::{collections::BTreeSet, time::Duration};
 const CHECK_IN_INTERVAL_MAX: Duration = Duration::from_hours(2);
 /// Grace period for late check-ins, which covers the DNS lookup, connection setup and response.
 const GRACE: Duration = Duration::from_secs(30);
+/// Number of running members after which the search for contacts ends, and so does their count. No join
+/// needs more than half as many contacts.
+const CANDIDATES_MAX: u32 = 128;
 
 impl Ca {
-    /// Returns contacts for the member with the given ID and address, and removes overdue members
-    /// and ended ephemeral certificates.
+    /// Returns contacts for the member with the given ID and address, and removes ended ephemeral
+    /// certificates, and the overdue members that it meets.
     ///
     /// Members that have left are included only if no active members remain, since they may have
     /// restarted without checking in yet.
@@ -48,29 +52,30 @@ impl Ca {
         let mut table = write.open_table(CHECK_INS)?;
         let mut uptime = self.uptime();
         uptime.forget_check_ins(CHECK_IN_INTERVAL_MAX + GRACE);
-        table.retain(|id, row| {
-            let silence = id.try_into().map(|id| uptime.silence(&MemberId(id)));
-            silence.is_ok_and(|silence| {
-                CheckInRecord::decode(row).is_ok_and(|row| silence <= row.interval() + GRACE)
-            })
-        })?;
+
+        // Ids are random, so the members that follow a random id are a random sample.
+        let start: [u8; 32] = self.host.random();
+        let mut others = 0;
+        let (mut addrs, mut departed, mut overdue) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+        for entry in table.range(&start[..]..)?.chain(table.range(..&start[..])?) {
+            let (id, row) = entry?;
+            match on_schedule(&uptime, id.value(), row.value()) {
+                None => overdue.push(id.value().to_vec()),
+                Some((id, _)) if Some(&id) == me => {}
+                Some((_, check_in)) if check_in.has_left() => _ = departed.insert(check_in.addr),
+                Some((_, check_in)) => {
+                    others += 1;
+                    addrs.insert(check_in.addr);
+                }
+            }
+            if others == CANDIDATES_MAX {
+                break;
+            }
+        }
         drop(uptime);
 
-        let mut others = 0;
-        let mut addrs = BTreeSet::new();
-        let mut departed = BTreeSet::new();
-        for entry in table.iter()? {
-            let (id, row) = entry?;
-            if me.is_some_and(|me| id.value() == me.0) {
-                continue;
-            }
-            let check_in = CheckInRecord::decode(row.value())?;
-            if check_in.has_left() {
-                departed.insert(check_in.addr);
-            } else {
-                others += 1;
-                addrs.insert(check_in.addr);
-            }
+        for id in overdue {
+            table.remove(&id[..])?;
         }
 
         if others == 0 {
@@ -92,15 +97,17 @@ impl Ca {
         })
     }
 
-    /// Returns the members other than `me` that have neither left nor missed their deadline.
+    /// Returns the members other than `me` that have neither left nor missed their deadline. Reads
+    /// all check-ins.
     pub(super) fn running(&self, me: &MemberId) -> Result<Vec<(MemberId, Contact)>, CaError> {
         let mut running = Vec::new();
         for entry in self.read()?.open_table(CHECK_INS)?.iter()? {
             let (id, row) = entry?;
-            let id = id.value().try_into().map_err(|_| CaError::damaged(CheckInRecord::NAME))?;
-            let check_in = CheckInRecord::decode(row.value())?;
-            if id != me.0 && !check_in.has_left() {
-                running.push((MemberId(id), check_in.addr));
+            if let Some((id, check_in)) = on_schedule(&self.uptime(), id.value(), row.value())
+                && id != *me
+                && !check_in.has_left()
+            {
+                running.push((id, check_in.addr));
             }
         }
         Ok(running)
@@ -151,6 +158,12 @@ impl Ca {
         self.uptime().on_check_in(*id);
         Ok(())
     }
+}
+
+/// Decodes a row of the check-ins, unless the member has missed its deadline or the row is damaged.
+fn on_schedule(uptime: &Uptime, id: &[u8], row: &[u8]) -> Option<(MemberId, CheckInRecord)> {
+    let (id, check_in) = (MemberId(id.try_into().ok()?), CheckInRecord::decode(row).ok()?);
+    (uptime.silence(&id) <= check_in.interval() + GRACE).then_some((id, check_in))
 }
 
 /// Returns a random sample of up to [`CONTACTS_MAX`] contacts.

@@ -4,6 +4,7 @@ use super::{
     INVITE_RETENTION, INVITES_MAX,
     database::{Ca, INVITES, ISSUED, OPERATOR, log},
     error::{CaError, Reason, Refusal},
+    index::{self, Key},
     restore::check_settled,
     revoke::is_revoked,
     rows::{CertificateRecord, InviteRecord, Row},
@@ -132,6 +133,7 @@ impl Ca {
             }
             invites.insert(&invite_hash[..], &record.encode()[..])?;
         }
+        index::add_invite(&write, &invite_hash, &record)?;
 
         let detail = format!("{} for {uses} members", id_from_hash(&invite_hash));
         log(&write, now, "invite", &detail, OPERATOR)?;
@@ -231,8 +233,7 @@ impl Ca {
     }
 
     /// Checks that a grant is valid and that its name is free. A name is taken if an open invite
-    /// has it, or if a renewable certificate of anyone but `member` has it. The tables are scanned
-    /// only if the grant has a name.
+    /// has it, or if a renewable certificate of anyone but `member` has it.
     pub(super) fn check_grant(
         &self,
         write: &WriteTransaction,
@@ -242,22 +243,15 @@ impl Ca {
     ) -> Result<(), CaError> {
         grant.encode().map_err(CaError::grant)?;
         let Some(name) = grant.name.clone() else { return Ok(()) };
-        let has_name = |other: &Grant| {
-            other.name.as_ref().is_some_and(|other| other.eq_ignore_ascii_case(&name))
-        };
 
-        for entry in write.open_table(INVITES)?.iter()? {
-            let (hash, stored) = entry?;
-            let stored = InviteRecord::decode(stored.value())?;
-            if has_name(&stored.grant) && stored.check(now).is_ok() {
-                return Err(CaError(Reason::NameOfInvite { name, invite: short_id(hash.value()) }));
+        for (hash, stored) in index::invites(write, &name)? {
+            if stored.check(now).is_ok() {
+                return Err(CaError(Reason::NameOfInvite { name, invite: short_id(&hash) }));
             }
         }
 
-        for entry in write.open_table(ISSUED)?.iter()? {
-            let issued = CertificateRecord::decode(entry?.1.value())?;
-            if has_name(&issued.grant)
-                && Some(issued.id()?) != member
+        for (_, issued) in index::certificates(write, Key::Name(&name))? {
+            if Some(issued.id()?) != member
                 && self.is_renewable(issued.not_after()?, &issued.grant, now)?
                 && !is_revoked(write, &issued.id()?)?
             {
@@ -350,6 +344,9 @@ fn prune_invites(write: &WriteTransaction, now: Wall) -> Result<(), CaError> {
         InviteRecord::decode(stored)
             .is_ok_and(|invite| Wall::from_unix_millis(invite.expires_ms) + INVITE_RETENTION < now)
     };
-    write.open_table(INVITES)?.retain(|_, stored| !is_stale(stored))?;
+    for entry in write.open_table(INVITES)?.extract_if(.., |_, stored| is_stale(stored))? {
+        let (hash, stored) = entry?;
+        index::remove_invite(write, hash.value(), &InviteRecord::decode(stored.value())?)?;
+    }
     Ok(())
 }

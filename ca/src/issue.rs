@@ -7,8 +7,9 @@ use super::{
     database::{BY_KEY, Ca, ISSUED, META, OPERATOR, REVOKED, log},
     ephemeral,
     error::{CaError, Reason, Refusal},
+    index,
     invites::{consume_invite, id_from_hash},
-    revoke::{is_revoked, records, remove_withdrawn},
+    revoke::{is_revoked, remove_withdrawn},
     rows::{CertificateRecord, Row, UNKNOWN_INVITE},
 };
 use ifrit_core::{
@@ -347,7 +348,7 @@ impl Ca {
         // An attacker who has stolen the former root's key could sign a certificate with an
         // existing member's id and the attacker's own key. Such a certificate is therefore accepted
         // only for an unknown id.
-        if certificate.is_issued_by_former() && !records(write, |row| row.is_of(id))?.is_empty() {
+        if certificate.is_issued_by_former() && !index::certificates_of(write, id)?.is_empty() {
             return Err(Refusal::NotRenewable);
         }
 
@@ -574,6 +575,7 @@ impl Ca {
         let skew = self.root().params.max_clock_skew();
         let superseded = last_issued(write, key)?;
         write.open_table(ISSUED)?.insert(serial, &row.encode()[..])?;
+        index::update(write)?;
         let old_serial =
             write.open_table(BY_KEY)?.insert(&key.0[..], serial)?.map(|old| old.value());
 

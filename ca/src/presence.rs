@@ -99,6 +99,14 @@ impl Presence {
         (member.state == State::Joined).then_some(&member.addr)
     }
 
+    /// Returns `false` if no survey can begin, whichever other members are running. `is_running` is
+    /// asked about at most one.
+    pub(super) fn may_survey(&self, is_running: impl FnOnce(&MemberId) -> bool, now: Mono) -> bool {
+        let joined = self.latest.filter(|_| self.latest().is_some());
+        self.next_survey <= now
+            && (self.silent_from <= now || !joined.as_ref().is_some_and(is_running))
+    }
+
     /// Begins a survey of the members that count as `running`, if its failure would show that the
     /// cluster has stopped.
     pub(super) fn survey(&mut self, running: &[(MemberId, Contact)], now: Mono) -> Option<Survey> {

@@ -4,6 +4,7 @@ use super::{
     bindings::rule_of,
     database::{CHECK_INS, Ca, ISSUED, MEMBER_VALIDITY, META, OPERATOR, REVOKED, log},
     error::{CaError, Reason},
+    index::{self, Key},
     rows::{CertificateRecord, RevocationRecord, Row, UNKNOWN_INVITE},
 };
 use data_encoding::BASE64;
@@ -150,10 +151,12 @@ impl Ca {
     ) -> Result<Vec<MemberId>, CaError> {
         let is_by_operator = from == OPERATOR;
         let mut ends = BTreeMap::new();
-        for (_, row) in records(write, |row| row.id().is_ok_and(|id| members.contains(&id)))? {
-            let id = row.id()?;
-            if !is_revoked(write, &id)? {
-                let end = ends.entry(id).or_insert(now);
+        for id in members {
+            if is_revoked(write, id)? {
+                continue;
+            }
+            for (_, row) in index::certificates_of(write, id)? {
+                let end = ends.entry(*id).or_insert(now);
                 *end = self.end_of(&row, is_by_operator, now)?.max(*end);
             }
         }
@@ -252,13 +255,6 @@ impl Ca {
         from: &str,
         now: Wall,
     ) -> Result<(), CaError> {
-        // The restored CA may have renewed a certificate since, and the entry must outlast it.
-        let mut ends = BTreeMap::new();
-        for (_, row) in records(write, |_| true)? {
-            let end = ends.entry(row.id()?.suffix()).or_insert(0);
-            *end = (row.not_after()? + self.grace(&row.grant)?).as_unix_millis().max(*end);
-        }
-
         let mut new_revisions = BTreeMap::new();
         for RevocationEntry { id, until } in list.entries() {
             let change = RoleChange::from_key(&id);
@@ -285,8 +281,12 @@ impl Ca {
                 }
             };
 
-            let renewable_until_ms = ends.get(&suffix).copied().unwrap_or(0);
-            row.until_ms = row.until_ms.max(until.as_unix_millis()).max(renewable_until_ms);
+            // The restored CA may have renewed a certificate since, and the entry must outlast it.
+            row.until_ms = row.until_ms.max(until.as_unix_millis());
+            for (_, issued) in index::certificates(write, Key::Member(suffix))? {
+                let renewable_until = issued.not_after()? + self.grace(&issued.grant)?;
+                row.until_ms = row.until_ms.max(renewable_until.as_unix_millis());
+            }
             insert(write, &id, &row)?;
         }
 
@@ -413,7 +413,7 @@ impl Ca {
         now: Wall,
     ) -> Result<Option<Wall>, CaError> {
         let mut until = None;
-        for (_, row) in records(write, |row| row.is_of(id))? {
+        for (_, row) in index::certificates_of(write, id)? {
             until = until.max(Some(self.end_of(&row, true, now)?));
         }
         Ok(until)
@@ -563,8 +563,8 @@ pub(super) fn insert(
 }
 
 /// Returns the matching certificates with their serial numbers, oldest first. Scans all of them,
-/// which is acceptable for rare operations.
-pub(super) fn records(
+/// which only an operator's command may do.
+fn records(
     write: &WriteTransaction,
     is_match: impl Fn(&CertificateRecord) -> bool,
 ) -> Result<Vec<(u64, CertificateRecord)>, CaError> {

@@ -4,8 +4,9 @@ use super::{
     database::{Ca, ISSUED, OPERATOR, REVOKED, log},
     decisions::{self, RoleDecisions},
     error::{CaError, Reason},
+    index,
     restore::is_recovering,
-    revoke::{insert, is_revoked, records, remove_withdrawn},
+    revoke::{insert, is_revoked, remove_withdrawn},
     rows::{RevocationRecord, Row},
 };
 use ifrit_core::{MemberId, Wall, certificate::Grant, records::RoleChange};
@@ -118,7 +119,7 @@ impl Ca {
         above: u64,
         now: Wall,
     ) -> Result<Grant, CaError> {
-        let last = records(write, |row| row.is_of(id))?.pop();
+        let last = index::certificates_of(write, id)?.pop();
         let until = self.usable_until(write, id, now)?;
         let (Some((serial, mut row)), Some(until)) = (last, until) else {
             return Err(CaError(Reason::NoMember(id.to_string())));

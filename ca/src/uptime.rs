@@ -12,6 +12,8 @@ pub(super) struct Uptime {
     ticks: Option<(Mono, Mono)>,
     /// The uptime at each member's last recorded check-in.
     check_ins: BTreeMap<MemberId, Duration>,
+    /// The uptime at which old check-ins were last forgotten.
+    swept: Duration,
     /// The uptime up to which the database has counted the time since a restore.
     counted: Duration,
 }
@@ -46,10 +48,13 @@ impl Uptime {
         self.since_check_in(id).or_else(|| self.elapsed()).unwrap_or_default()
     }
 
-    /// Forgets the check-ins that are older than `age`.
+    /// Forgets the check-ins that are older than `age`, once per `age`.
     pub(super) fn forget_check_ins(&mut self, age: Duration) {
         let now = self.elapsed().unwrap_or_default();
-        self.check_ins.retain(|_, at| now - *at <= age);
+        if now - self.swept >= age {
+            self.swept = now;
+            self.check_ins.retain(|_, at| now - *at <= age);
+        }
     }
 
     /// Returns the uptime that the database has not counted yet.

@@ -5,10 +5,11 @@ use super::{
     caller::Holder,
     database::Ca,
     error::{CaError, Refusal},
+    index::{self, Key},
     issue::{Enrolled, Subject, last_issued},
     policy::{self, History, Issued, NameClaim},
     restore::check_settled,
-    revoke::{REVOKED_TAGS, records},
+    revoke::REVOKED_TAGS,
     rows::CertificateRecord,
     tokens::{Withheld, Workload},
 };
@@ -128,17 +129,16 @@ impl Ca {
         issued: Option<Wall>,
         now: Wall,
     ) -> Result<(), CaError> {
-        let is_rival = |row: &CertificateRecord| {
-            let names = row.grant.name.as_ref().zip(grant.name.as_ref());
-            let is_same_name =
-                names.is_some_and(|(theirs, ours)| theirs.eq_ignore_ascii_case(ours));
-            let is_same_scope = row.grant.scope == grant.scope;
-            is_same_name && if issued.is_some() { is_same_scope } else { !is_same_scope }
-        };
+        let Some(name) = &grant.name else { return Ok(()) };
+        let is_rival =
+            |row: &CertificateRecord| (row.grant.scope == grant.scope) == issued.is_some();
         let cutoff = issued.unwrap_or(Wall::from_unix_millis(u64::MAX));
 
         let mut superseded = BTreeSet::new();
-        for (_, row) in records(write, is_rival)? {
+        for (_, row) in index::certificates(write, Key::Name(name))?
+            .into_iter()
+            .filter(|(_, row)| is_rival(row))
+        {
             let rival = row.id()?;
             // Only workloads have a binding, so no other member is ever superseded.
             let is_earlier =
