@@ -2,7 +2,10 @@
 
 mod io;
 
-use crate::driver::inbox::{Batch, StreamCall, StreamHalf, StreamHalves, StreamReply};
+use crate::driver::{
+    inbox::{Batch, StreamCall, StreamHalf, StreamHalves, StreamReply},
+    outbox::Outbox,
+};
 use bytes::{Buf, Bytes};
 use futures_channel::oneshot;
 use futures_util::{FutureExt, Sink, stream::Stream};
@@ -58,6 +61,7 @@ pub struct MessageStream {
 /// The sending half of a [`MessageStream`]. Implements [`Sink`].
 pub struct StreamSender {
     half: StreamHalf,
+    outbox: Outbox,
     /// Pending result of the last call to the event loop.
     pending: Option<oneshot::Receiver<Result<(), StreamError>>>,
     /// The error that prevented complete delivery, if any. Returned by every subsequent
@@ -82,7 +86,12 @@ pub struct StreamReceiver {
 impl MessageStream {
     pub(super) fn new((sending, receiving): StreamHalves) -> Self {
         Self {
-            sender: StreamSender { half: sending, pending: None, failed: None },
+            sender: StreamSender {
+                half: sending,
+                outbox: Outbox::default(),
+                pending: None,
+                failed: None,
+            },
             receiver: StreamReceiver {
                 half: receiving,
                 pending: None,
@@ -139,8 +148,8 @@ impl StreamSender {
         self.half.peer()
     }
 
-    /// Sends a message of at most [`STREAM_MESSAGE_MAX`] bytes. Waits until the transport has
-    /// accepted the previous message, so a slow reader applies back-pressure. As with TCP, `Ok`
+    /// Sends a message of at most [`STREAM_MESSAGE_MAX`] bytes. Waits while the transport has yet
+    /// to accept 64 KiB of earlier ones, so a slow reader applies back-pressure. As with TCP, `Ok`
     /// means that the message is queued: only [`StreamSender::finish`] confirms that the peer has
     /// received it.
     ///
@@ -152,7 +161,7 @@ impl StreamSender {
     /// This method is cancel safe: if it is cancelled, the message has not been sent.
     pub async fn send(&mut self, message: impl Into<Bytes>) -> Result<(), StreamError> {
         let message = message.into();
-        poll_fn(|cx| self.poll_pending(cx)).await?;
+        poll_fn(|cx| self.poll_room(cx)).await?;
         self.start_message(message)
     }
 
@@ -188,12 +197,25 @@ impl StreamSender {
         self.half.abandon(code.into());
     }
 
-    /// Starts sending a message. The previous call must have completed.
+    /// Starts sending a message. The outbox must have room.
     fn start_message(&mut self, message: Bytes) -> Result<(), StreamError> {
         if message.len() > STREAM_MESSAGE_MAX {
             return Err(StreamError::TooLarge { limit: STREAM_MESSAGE_MAX });
         }
-        self.call(|done| StreamCall::Send(message, done))
+        if !self.half.is_open() {
+            return Err(StreamError::Closed);
+        }
+
+        let batch = self.outbox.push(message).then(|| self.outbox.clone());
+        batch.map_or(Ok(()), |outbox| self.call(|done| StreamCall::Send(outbox, done)))
+    }
+
+    /// Polls until the outbox has room for another message.
+    fn poll_room(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), StreamError>> {
+        match self.poll_pending(cx) {
+            Poll::Pending if self.half.is_open() && !self.outbox.is_full() => Poll::Ready(Ok(())),
+            outcome => outcome,
+        }
     }
 
     /// Sends a call to the event loop. `poll_pending` yields its result.
@@ -336,11 +358,12 @@ impl Sink<Bytes> for StreamSender {
     type Error = StreamError;
 
     fn poll_ready(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<(), StreamError>> {
-        self.poll_pending(cx)
+        self.poll_room(cx)
     }
 
     fn start_send(mut self: Pin<&mut Self>, message: Bytes) -> Result<(), StreamError> {
-        assert!(self.pending.is_none(), "start_send called before poll_ready completed");
+        let has_room = self.pending.is_none() || !self.outbox.is_full();
+        assert!(has_room, "start_send called before poll_ready completed");
         self.start_message(message)
     }
 
@@ -365,7 +388,7 @@ impl Sink<Bytes> for MessageStream {
     type Error = StreamError;
 
     fn poll_ready(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<(), StreamError>> {
-        self.sender.poll_pending(cx)
+        self.sender.poll_room(cx)
     }
 
     fn start_send(mut self: Pin<&mut Self>, message: Bytes) -> Result<(), StreamError> {

@@ -1,6 +1,6 @@
 //! Messages sent to the event loop: client calls and results of background tasks.
 
-use super::sequencer::Position;
+use super::{outbox::Outbox, sequencer::Position};
 use crate::store::{Store, StoreError};
 use async_channel::Sender;
 use bytes::Bytes;
@@ -149,7 +149,8 @@ pub(crate) enum JobId {
 /// An operation on one half of a stream. Each half has at most one outstanding operation, which
 /// bounds the number of queued operations.
 pub(crate) enum StreamCall {
-    Send(Bytes, StreamReply<()>),
+    /// Sends messages until the outbox is empty.
+    Send(Outbox, StreamReply<()>),
     /// Sends bytes without a length prefix.
     #[cfg(all(feature = "testing", debug_assertions))]
     SendRaw(Bytes, StreamReply<()>),

@@ -21,6 +21,7 @@ pub(crate) mod inbox;
 mod lendable;
 pub(crate) mod limits;
 mod log;
+pub(crate) mod outbox;
 mod overflow;
 mod packets;
 mod pause;

@@ -6,6 +6,7 @@ use super::{
         Batch, Peer, Release, Side, StreamCall, StreamHalf, StreamHalves, StreamHandler,
         StreamReply, TaskResult,
     },
+    outbox::{BATCH_BYTES, MESSAGE_OVERHEAD, Outbox},
     registry::Registry,
     runtime::Runtime,
     tasks::Tasks,
@@ -25,18 +26,12 @@ use std::{
     task::{Poll, ready},
 };
 
-/// Maximum size of a batch of received messages. Each handoff to a task costs two task switches.
-const BATCH_BYTES: usize = 64 * 1024;
-/// Per-message overhead counted towards the batch size, so that a batch of empty messages is also
-/// bounded.
-const MESSAGE_OVERHEAD: usize = 4;
-
 /// Pending operations on a stream.
 #[derive(Default)]
 struct Waiters {
     /// Whether the peer has opened the stream.
     is_incoming: bool,
-    send: Option<StreamReply<()>>,
+    send: Option<(Outbox, StreamReply<()>)>,
     finish: Option<StreamReply<()>>,
     receive: Option<oneshot::Sender<Batch>>,
     /// Error to return from the next receive, after an eviction or link loss.
@@ -52,13 +47,19 @@ struct Waiters {
 }
 
 impl Waiters {
-    /// Completes the pending send, unless flow control still blocks it.
-    fn on_sent(&mut self, result: Result<Sent, StreamError>) {
+    /// Continues the pending send after the `result` of its last message. Completes it unless flow
+    /// control blocks it.
+    fn poll_send(&mut self, mut result: Result<Sent, StreamError>, mut stream: Stream<'_>) {
+        while result == Ok(Sent::Complete)
+            && let Some(message) = self.send.as_ref().and_then(|(outbox, _)| outbox.pop())
+        {
+            result = stream.send(message);
+        }
         if result == Ok(Sent::Pending) {
             return;
         }
 
-        if let Some(done) = self.send.take() {
+        if let Some((_, done)) = self.send.take() {
             _ = done.send(result.map(drop).map_err(|error| self.send_error.unwrap_or(error)));
         }
     }
@@ -177,14 +178,14 @@ impl StreamMux {
         let mut stream = node.stream(now, id);
 
         match call {
-            StreamCall::Send(message, done) => {
-                waiters.send = Some(done);
-                waiters.on_sent(stream.send(message));
+            StreamCall::Send(outbox, done) => {
+                waiters.send = Some((outbox, done));
+                waiters.poll_send(Ok(Sent::Complete), stream);
             }
             #[cfg(all(feature = "testing", debug_assertions))]
             StreamCall::SendRaw(bytes, done) => {
-                waiters.send = Some(done);
-                waiters.on_sent(stream.send_raw(bytes));
+                waiters.send = Some((Outbox::default(), done));
+                waiters.poll_send(stream.send_raw(bytes), stream);
             }
             StreamCall::Finish(done) => match stream.finish() {
                 Ok(()) => waiters.finish = Some(done),
@@ -251,7 +252,7 @@ impl StreamMux {
             }
             StreamEvent::Writable { id } => {
                 let Some(waiters) = self.streams.get_mut(&id) else { return };
-                waiters.on_sent(node.stream(now, id).flush());
+                waiters.poll_send(node.stream(now, id).flush(), node.stream(now, id));
                 self.wind_down(now, node, id);
             }
             StreamEvent::Delivered { id, result } => {
@@ -271,7 +272,8 @@ impl StreamMux {
                 waiters.send_error = Some(reason);
                 waiters.receive_error = Some(reason);
 
-                for done in waiters.send.take().into_iter().chain(waiters.finish.take()) {
+                let send = waiters.send.take().map(|(_, done)| done);
+                for done in send.into_iter().chain(waiters.finish.take()) {
                     _ = done.send(Err(reason));
                 }
                 waiters.poll_receive(node.stream(now, id));

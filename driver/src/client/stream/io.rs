@@ -28,10 +28,9 @@ impl MessageStream {
         Poll::Ready(Ok(taken))
     }
 
-    /// Starts sending `bytes` and returns the number of bytes written. The next write waits until
-    /// the transport has accepted them.
+    /// Starts sending `bytes` and returns the number of bytes written. Waits while the outbox is full.
     fn poll_write_bytes(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        ready!(self.sender.poll_pending(cx))?;
+        ready!(self.sender.poll_room(cx))?;
         let len = bytes.len().min(WRITE_MAX);
         if len > 0 {
             self.sender.start_message(Bytes::copy_from_slice(&bytes[..len]))?;
