@@ -30,7 +30,7 @@ use std::{
 
 /// Prefix of the value keys that Ifrit reserves for itself.
 pub const RESERVED_KEY_PREFIX: &str = "ifrit/";
-const DEFINITION_PREFIX: &str = "ifrit/service/";
+pub(crate) const DEFINITION_PREFIX: &str = "ifrit/service/";
 const PASSING_PREFIX: &str = "ifrit/passing/";
 
 /// Maximum number of instances per member. Each needs one withdrawable key.

@@ -25,7 +25,8 @@ impl Snapshot {
 
     /// Returns `true` if the local member is the [owner](Self::owner) of `key`.
     pub fn owns(&self, key: impl AsRef<[u8]>) -> bool {
-        self.owner(key).is_some_and(|owner| owner.id == self.me().id)
+        let me = self.member(self.me().id).zip(self.candidates());
+        me.is_some_and(|(me, candidates)| candidates.is_owner(key.as_ref(), me.id, me.is_draining))
     }
 
     /// Returns the [owner](Self::owner) of `key`, followed by the members that would own it next,

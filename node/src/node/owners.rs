@@ -9,7 +9,7 @@
 use super::Node;
 use ifrit_core::{MemberId, view::View};
 use sha2::{Digest, Sha256};
-use std::cmp::Reverse;
+use std::{cmp::Reverse, collections::BinaryHeap};
 
 impl Node {
     /// Returns the member that owns `key`, which may be the local member. Takes time linear in the
@@ -24,7 +24,9 @@ impl Node {
 
     /// Returns `true` if the local member is the [owner](Self::owner) of `key`.
     pub fn owns(&self, key: impl AsRef<[u8]>) -> bool {
-        self.owner(key) == Some(self.view().me())
+        let view = self.view();
+        let Some(me) = view.member(&view.me()) else { return false };
+        candidates(&view).is_some_and(|it| it.is_owner(key.as_ref(), me.id, me.is_draining))
     }
 
     /// Returns the [owner](Self::owner) of `key`, followed by the members that would own it next,
@@ -54,37 +56,69 @@ impl<I: Iterator<Item = (MemberId, bool)>> Candidates<I> {
 
     /// Returns the member with the highest rank for `key`.
     pub fn owner(self, key: &[u8]) -> Option<MemberId> {
-        self.ranks(key).max().map(|(.., id)| id)
+        self.ranks(hash(key)).max().map(|(.., id)| id)
+    }
+
+    /// Returns `true` if the member `id` is a candidate, and has the highest rank for `key`. This stops
+    /// at the first higher rank, which on average comes after ln(members) steps.
+    pub fn is_owner(self, key: &[u8], id: MemberId, is_draining: bool) -> bool {
+        let key = hash(key);
+        let own = rank(key, id, is_draining);
+
+        let mut is_candidate = false;
+        let is_highest = self.ranks(key).all(|rank| {
+            is_candidate |= rank == own;
+            rank <= own
+        });
+        is_highest && is_candidate
     }
 
     /// Returns up to `count` members, from the highest rank for `key`.
     pub fn owners(self, key: &[u8], count: usize) -> Vec<MemberId> {
-        let mut ranks = Vec::from_iter(self.ranks(key));
-        ranks.sort_unstable_by_key(|rank| Reverse(*rank));
+        // The lowest of the best ranks so far is on top.
+        let mut best = BinaryHeap::new();
+        for rank in self.ranks(hash(key)) {
+            if best.len() < count {
+                best.push(Reverse(rank));
+            } else if let Some(mut lowest) = best.peek_mut().filter(|lowest| lowest.0 < rank) {
+                *lowest = Reverse(rank);
+            }
+        }
+        let ranks =
+            best.into_sorted_vec().into_iter().map(|Reverse(rank)| rank).collect::<Vec<_>>();
 
         let is_any_serving = ranks.first().is_some_and(|(is_serving, ..)| *is_serving);
         let owners = ranks.into_iter().filter(|(is_serving, ..)| *is_serving == is_any_serving);
-        owners.take(count).map(|(.., id)| id).collect()
+        owners.map(|(.., id)| id).collect()
     }
 
-    /// Serving members rank above draining ones, and the id breaks ties.
-    fn ranks(self, key: &[u8]) -> impl Iterator<Item = (bool, u64, MemberId)> + use<I> {
-        let (key, is_lossy) = (hash(key), self.is_lossy);
+    fn ranks(self, key: u64) -> impl Iterator<Item = Rank> {
+        let is_lossy = self.is_lossy;
         let members = self.members.filter(move |(_, is_draining)| !(is_lossy && *is_draining));
-        members.map(move |(id, is_draining)| (!is_draining, weight(key, &id), id))
+        members.map(move |(id, is_draining)| rank(key, id, is_draining))
     }
+}
+
+/// Whether a member is serving, its weight, and its id, which breaks ties.
+type Rank = (bool, u64, MemberId);
+
+#[inline]
+fn rank(key: u64, id: MemberId, is_draining: bool) -> Rank {
+    (!is_draining, weight(key, &id), id)
 }
 
 fn hash(key: &[u8]) -> u64 {
-    prefix_u64(&Sha256::digest(key))
+    prefix_u64(&Sha256::digest(key).into())
 }
 
 /// Reads the first 8 bytes as a big-endian number.
-fn prefix_u64(bytes: &[u8]) -> u64 {
-    bytes.iter().take(8).fold(0, |sum, byte| (sum << 8) | u64::from(*byte))
+#[inline]
+fn prefix_u64(bytes: &[u8; 32]) -> u64 {
+    u64::from_be_bytes(bytes.as_chunks().0[0])
 }
 
 /// Returns a member's weight for a hashed key, as defined in the module documentation.
+#[inline]
 fn weight(key: u64, id: &MemberId) -> u64 {
     let mut mixed = key ^ prefix_u64(&id.0);
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

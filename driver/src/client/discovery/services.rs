@@ -9,8 +9,8 @@ use crate::{
     clock::Clock,
     driver::events::Subscription,
     service::{
-        Health, Instance, RESERVED_KEY_PREFIX, RegistrationError, ServiceDefinition, ServiceReader,
-        may_offer,
+        DEFINITION_PREFIX, Health, Instance, RESERVED_KEY_PREFIX, RegistrationError,
+        ServiceDefinition, ServiceReader, may_offer,
     },
 };
 use futures_util::future::{Either, pending, select};
@@ -133,11 +133,16 @@ impl Services<'_> {
     /// Returns [`LookupError::Incomplete`] instead of a list that may lack instances.
     pub async fn lookup(self, name: &str) -> Result<Vec<Instance>, LookupError> {
         let clock = self.0.shared.member.clock.clone();
-        let read_live_members = move |node: &Node| {
+        let prefix = format!("{DEFINITION_PREFIX}{name}:");
+        let read_providers = move |node: &Node| {
             let view = node.view();
-            Claims::read(&view, view.live_members(), clock.now().mono)
+            let is_provider = |id: &MemberId| {
+                let previous = view.carried_over_values(id).into_iter().flat_map(|(_, old)| old);
+                view.values(id).chain(previous).any(|(key, _)| key.starts_with(&prefix))
+            };
+            Claims::read(&view, view.live_members().filter(is_provider), clock.now().mono)
         };
-        let claims = self.0.query(read_live_members).await?;
+        let claims = self.0.query(read_providers).await?;
         if claims.local.awaited_roles.as_ref().is_none_or(|roles| may_offer(roles, name)) {
             return Err(LookupError::Incomplete);
         }
