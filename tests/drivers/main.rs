@@ -20,6 +20,7 @@ mod live;
 mod membership;
 mod messages;
 mod observed;
+mod paths;
 mod record;
 mod renewal;
 mod roles;
@@ -27,7 +28,6 @@ mod services;
 mod signatures;
 mod start;
 mod streams;
-mod time_slice;
 mod values;
 
 /// Generates one `#[test]` per scenario, driver and threading mode. They are grouped by scenario,

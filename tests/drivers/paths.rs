@@ -1,8 +1,7 @@
-//! The event loop loses its time slice between reading the clock and reading the socket. quinn would
-//! keep a round trip that is too short for the life of the link, and see a queue for good.
+//! The event loop on a socket in virtual time, with faults that the simulator lacks.
 
 use ifrit_driver::{
-    Builder, Bytes, Handlers, Runtime,
+    Builder, Bytes, Client, Handlers, Limits, Runtime,
     driver::{PacketBatch, ReadBuffer, Socket},
 };
 use std::{
@@ -18,7 +17,6 @@ use std::{
 use tokio::{sync::Notify, time};
 
 const MS: Duration = Duration::from_millis(1);
-static RECEIVED: AtomicU64 = AtomicU64::new(0);
 
 /// A path of 100 Mbit/s and 100 ms between two members.
 #[derive(Default)]
@@ -31,6 +29,10 @@ struct Net {
     stall: Option<Duration>,
     loss_permille: u64,
     random: u64,
+    /// Larger packets are dropped without an error.
+    packet_max: Option<usize>,
+    /// The largest packet that has been delivered.
+    largest: usize,
 }
 
 /// A member's number, the path, and a signal for each packet that is sent.
@@ -112,6 +114,11 @@ impl Socket for Host {
         let net = &mut *self.1.lock().expect("no task panics with the lock");
         net.random = net.random.wrapping_mul(6364136223846793005).wrapping_add(1);
 
+        if net.packet_max.is_some_and(|max| packets.bytes.len() > max) {
+            return Ok(());
+        }
+        net.largest = net.largest.max(packets.bytes.len());
+
         let start = net.busy_until[self.0].map_or(now, |at| at.max(now));
         if (net.random >> 33) % 1000 >= net.loss_permille && start < now + MS * 50 {
             let end = start + Duration::from_nanos(80 * (packets.bytes.len() as u64 + 28));
@@ -126,45 +133,101 @@ impl Socket for Host {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn lost_time_slice_does_not_slow_the_link() -> Result<(), Box<dyn std::error::Error>> {
-    let (net, sent) = (Arc::new(Mutex::new(Net::default())), Arc::new(Notify::new()));
-    let (_, secret) =
-        ifrit_driver::enrol::create_open_cluster(&Default::default(), ifrit_ca::wall())?;
-    let builder = |member| {
-        let handlers = Handlers::new().concurrency(64).on_request(|_, _| async { Ok("") });
-        let handlers = handlers.on_stream(|_, mut stream| async move {
-            while let Some(message) = stream.recv().await? {
-                RECEIVED.fetch_add(message.len() as u64, Relaxed);
-            }
-            Ok(())
-        });
-        let builder = Builder::new(Host(member, Arc::clone(&net), Arc::clone(&sent)));
-        builder.open_cluster(secret.clone()).bind(addr(member)).handlers(handlers)
-    };
-    let receiver = builder(1).start().await?;
-    let sender = builder(0).seed_addr(addr(1)).start().await?;
-    time::sleep(MS * 10_000).await;
+struct Pair {
+    net: Arc<Mutex<Net>>,
+    sender: Client,
+    receiver: Client,
+    /// The bytes that the receiver has read from streams.
+    received: Arc<AtomicU64>,
+}
 
+impl Pair {
+    async fn start(net: Net, limits: Limits) -> Self {
+        let (net, sent) = (Arc::new(Mutex::new(net)), Arc::new(Notify::new()));
+        let received = Arc::<AtomicU64>::default();
+        let cluster =
+            ifrit_driver::enrol::create_open_cluster(&Default::default(), ifrit_ca::wall());
+        let (_, secret) = cluster.expect("the default parameters are valid");
+
+        let builder = |member| {
+            let received = Arc::clone(&received);
+            let handlers = Handlers::new().concurrency(64).on_request(|_, _| async { Ok("") });
+            let handlers = handlers.on_stream(move |_, mut stream| {
+                let received = Arc::clone(&received);
+                async move {
+                    while let Some(message) = stream.recv().await? {
+                        received.fetch_add(message.len() as u64, Relaxed);
+                    }
+                    Ok(())
+                }
+            });
+            let builder = Builder::new(Host(member, Arc::clone(&net), Arc::clone(&sent)));
+            builder
+                .open_cluster(secret.clone())
+                .bind(addr(member))
+                .handlers(handlers)
+                .limits(limits)
+        };
+        let receiver = builder(1).start().await.expect("the receiver starts");
+        let sender = builder(0).seed_addr(addr(1)).start().await.expect("the sender starts");
+
+        time::sleep(MS * 10_000).await;
+        Self { net, sender, receiver, received }
+    }
+
+    fn net(&self) -> std::sync::MutexGuard<'_, Net> {
+        self.net.lock().expect("no task panics with the lock")
+    }
+
+    async fn start_transfer(&self) {
+        let mut stream =
+            self.sender.open_stream(self.receiver.id()).await.expect("the stream opens");
+        let body = Bytes::from(vec![7; 64 * 1024]);
+        tokio::spawn(async move { while stream.send(body.clone()).await.is_ok() {} });
+    }
+
+    /// Checks that the transfer fills about half of the path or more, in the second after `wait`.
+    async fn assert_fast_after(&self, wait: Duration) {
+        time::sleep(wait).await;
+        self.received.store(0, Relaxed);
+        time::sleep(MS * 1_000).await;
+        assert!(self.received.load(Relaxed) > 5_000_000, "{:?} bytes in a second", self.received);
+    }
+}
+
+/// If packets were dated before their read, quinn would keep a round trip that is too short for the
+/// life of the link, and see a queue for good.
+#[tokio::test(start_paused = true)]
+async fn lost_time_slice_does_not_slow_the_link() {
+    let pair = Pair::start(Net::default(), Limits::default()).await;
     for number in 0..200 {
-        let (from, to) = (sender.clone(), receiver.id());
+        let (from, to) = (pair.sender.clone(), pair.receiver.id());
         tokio::spawn(async move { from.request(to, "").await });
         time::sleep(MS * 10).await;
         if number == 100 {
-            net.lock().expect("no task panics with the lock").stall = Some(MS * 40);
+            pair.net().stall = Some(MS * 40);
         }
     }
     time::sleep(MS * 60_000).await;
 
-    net.lock().expect("no task panics with the lock").loss_permille = 10;
-    let mut stream = sender.open_stream(receiver.id()).await?;
-    let body = Bytes::from(vec![7; 64 * 1024]);
-    tokio::spawn(async move { while stream.send(body.clone()).await.is_ok() {} });
-    time::sleep(MS * 4_000).await;
-    RECEIVED.store(0, Relaxed);
-    time::sleep(MS * 1_000).await;
+    pair.net().loss_permille = 10;
+    pair.start_transfer().await;
+    pair.assert_fast_after(MS * 4_000).await;
+    assert_eq!(pair.net().largest, 1200, "by default, no link searches for larger packets");
+}
 
-    // With a wrong round trip, it is 150 kB.
-    assert!(RECEIVED.load(Relaxed) > 5_000_000, "{RECEIVED:?} bytes in a second");
-    Ok(())
+#[tokio::test(start_paused = true)]
+async fn link_finds_its_packet_size_and_survives_a_path_that_shrinks() {
+    let mut limits = Limits::default();
+    limits.packet_size = 8952;
+
+    for (packet_max, expected) in [(None, 8900..=8952), (Some(1472), 1400..=1472)] {
+        let pair = Pair::start(Net { packet_max, ..Net::default() }, limits).await;
+        pair.start_transfer().await;
+        pair.assert_fast_after(MS * 3_000).await;
+        assert!(expected.contains(&pair.net().largest), "{}", pair.net().largest);
+
+        pair.net().packet_max = Some(1200);
+        pair.assert_fast_after(MS * 12_000).await;
+    }
 }

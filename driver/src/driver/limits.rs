@@ -42,12 +42,20 @@ pub struct Limits {
     pub events: usize,
     /// Maximum disk space for recordings and their timeline, in bytes. Defaults to 1 GiB.
     pub record_bytes: u64,
+    /// Size in bytes up to which each link searches for larger UDP payloads, from 1,200 to 8,972. Defaults
+    /// to 1,200, which every path carries.
+    ///
+    /// Larger packets make bulk transfers cheaper: use 1,452 on Ethernet, and 8,952 with jumbo frames. Both
+    /// members of a link need the setting. The search costs every new link up to ten such packets in each
+    /// direction. A link returns to 1,200 bytes if its path starts to drop them.
+    pub packet_size: u16,
 }
 
 impl Default for Limits {
     fn default() -> Self {
-        let ifrit_node::NodeLimits { response_bytes, history, broadcast_bytes, .. } =
-            Default::default();
+        let ifrit_node::NodeLimits {
+            response_bytes, history, broadcast_bytes, packet_size, ..
+        } = Default::default();
         Self {
             response_bytes,
             history,
@@ -56,6 +64,7 @@ impl Default for Limits {
             handler_timeout: HANDLER_TIMEOUT,
             events: EVENTS_MAX,
             record_bytes: RECORD_BYTES,
+            packet_size,
         }
     }
 }
@@ -72,6 +81,7 @@ impl Limits {
         node.response_bytes = self.response_bytes;
         node.history = self.history;
         node.broadcast_bytes = self.broadcast_bytes;
+        node.packet_size = self.packet_size;
         node
     }
 }

@@ -22,9 +22,10 @@ pub(crate) use self::system::create_private;
 
 use ifrit_core::{
     MemberId,
-    crypto::{P256Signer, PublicKey},
+    crypto::{P256Signer, PublicKey, Verifier},
     params::ClusterParams,
 };
+use ifrit_node::pki::RingVerifier;
 use rustls::crypto::CryptoProvider;
 use std::{
     fmt,
@@ -62,6 +63,11 @@ pub trait Host: fmt::Debug + Send + Sync + 'static {
 
     /// Returns the provider of TLS, which is also the only source of randomness.
     fn crypto(&self) -> Arc<CryptoProvider>;
+
+    /// Returns the verifier of the protocol's signatures.
+    fn verifier(&self) -> Arc<dyn Verifier> {
+        Arc::new(RingVerifier)
+    }
 
     /// Describes a file or directory, following symbolic links.
     fn metadata(&self, path: &Path) -> io::Result<Metadata>;

@@ -1,15 +1,16 @@
 //! Node configuration.
 
 use crate::{
-    limits::NodeLimits,
+    limits::{MTU, NodeLimits, PACKET_SIZE_MAX},
     pki::{
         identity::{Identity, random},
         invite::Admission,
+        verifier::RingVerifier,
     },
     renewal::Contacts,
 };
-use ifrit_core::{ConfigError, PersistedState, RngSeed, SEEDS_MAX};
-use std::{net::SocketAddr, time::Duration};
+use ifrit_core::{ConfigError, PersistedState, RngSeed, SEEDS_MAX, crypto::Verifier};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 /// Configuration for creating a [`Node`](crate::Node). Start from
 /// `Store::node_config` or [`NodeConfig::new`].
@@ -53,6 +54,9 @@ pub struct NodeConfig {
     /// Whether one [`NodeOutput::Packet`](crate::NodeOutput::Packet) may hold several packets, for
     /// a socket with segmentation offload (GSO). Defaults to `false`.
     pub batches_packets: bool,
+    /// Verifies the protocol's signatures. The simulator shares the results among its members.
+    #[doc(hidden)]
+    pub verifier: Arc<dyn Verifier>,
     /// Secret random seed, which must be fresh at each start. Whoever knows the seed can predict
     /// this member's probes, and can thus hide a crash from this member.
     pub seed: RngSeed,
@@ -79,6 +83,7 @@ impl NodeConfig {
             drains_when_lossy: true,
             gossip_interval: None,
             batches_packets: false,
+            verifier: Arc::new(RingVerifier),
             seed: RngSeed(random()),
             limits: NodeLimits::default(),
         }
@@ -101,4 +106,7 @@ pub enum NodeError {
     /// [`NodeConfig::addrs`] is empty.
     #[error("NodeConfig::addrs is empty: set it to the address at which peers reach this host")]
     NoAddress,
+    /// [`NodeLimits::packet_size`] is out of range.
+    #[error("invalid packet size {0}: expected {MTU} to {PACKET_SIZE_MAX} bytes")]
+    PacketSize(u16),
 }

@@ -40,8 +40,7 @@ use crate::{
         offenders::Offenders,
         stats::{NodeCounters, Queue},
     },
-    limits::{RECORD_WAITING_MAX, TURN_WORK},
-    pki::verifier::RingVerifier,
+    limits::{MTU, PACKET_SIZE_MAX, RECORD_WAITING_MAX, TURN_WORK},
     renewal::{CaRequest, CaSchedule, Contacts},
     transport::{self, Packet, provider},
     types::{addr::own_addrs, problems::Problems},
@@ -271,6 +270,9 @@ impl Node {
         if config.addrs.is_empty() {
             return Err(NodeError::NoAddress);
         }
+        if !(MTU..=PACKET_SIZE_MAX).contains(&config.limits.packet_size) {
+            return Err(NodeError::PacketSize(config.limits.packet_size));
+        }
 
         let mut app =
             App::new(AppSigner::new(&config.identity), &config.limits, config.gossip_interval);
@@ -287,6 +289,7 @@ impl Node {
             config.seed.child("links"),
             origin,
             provider,
+            config.limits.packet_size,
         )
         .map_err(|error| NodeError::Tls(error.to_string()))?;
         transport.set_batching(config.batches_packets);
@@ -298,7 +301,7 @@ impl Node {
         core.addrs = config.addrs;
         core.tags = config.tags;
         core.seeds = seeds.count();
-        core.verifier = Arc::new(RingVerifier);
+        core.verifier = config.verifier;
         let (protocol, recorder) =
             new_protocol(core, config.identity.local(), config.stored, config.seed.child("core"))?;
 

@@ -30,14 +30,14 @@ impl Endpoint {
         seed: RngSeed,
         origin: Instant,
         provider: Arc<CryptoProvider>,
+        packet_size: u16,
     ) -> Result<Self, rustls::Error> {
-        let setup = EndpointSetup::new(identity, seed, provider)?;
+        let setup = EndpointSetup::new(identity, seed, provider, packet_size)?;
         let certificate = identity.certificate.der();
         let client = setup.client(certificate)?;
         let server = Arc::new(setup.server(certificate)?);
 
-        let quic =
-            quinn_proto::Endpoint::new(Arc::new(setup.endpoint()), Some(server), false, None);
+        let quic = quinn_proto::Endpoint::new(Arc::new(setup.endpoint()), Some(server), true, None);
         Ok(Self { quic, client, setup, origin, now: origin })
     }
 

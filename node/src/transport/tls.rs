@@ -365,8 +365,9 @@ impl CertificateChecker {
         let time = self.verification_time(certificate)?;
 
         let leaf = EndEntityCert::try_from(leaf).map_err(invalid_certificate)?;
+        // The certificate's profile has already fixed the algorithm.
         leaf.verify_for_usage(
-            &[webpki::ring::ECDSA_P256_SHA256],
+            self.provider.signature_verification_algorithms.all,
             &trusted.anchors,
             &[],
             time,

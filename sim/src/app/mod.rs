@@ -80,6 +80,7 @@
 //! ```toml
 //! [profile.dev.package."*"]
 //! opt-level = 2
+//! debug-assertions = false
 //! ```
 
 mod scenario_test;

@@ -145,6 +145,7 @@ impl World {
         let life = u64::from(self.schedule.generation(node)) + 1;
         let mut config = NodeConfig::new(self.node_identity(node));
         config.batches_packets = true;
+        config.verifier = std::sync::Arc::new(super::quic::verifier::SharedVerifier);
         config.addrs = self.advertised_addrs(node);
         config.seeds = seeds.iter().map(|seed| self.processes[*seed].addr.to_string()).collect();
         config.stored = stored;

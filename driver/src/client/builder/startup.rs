@@ -135,6 +135,7 @@ impl<R: Runtime> Builder<R> {
         config.drains_when_lossy = self.drains_when_lossy;
         config.limits = limits.of_node();
         config.batches_packets = true;
+        config.verifier = runtime.host().verifier();
 
         let new_node =
             if trace.is_some() { Node::recorded_with_provider } else { Node::with_provider };

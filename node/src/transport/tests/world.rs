@@ -198,7 +198,13 @@ impl World {
     }
 
     pub(crate) fn start_as(&mut self, n: u8, identity: &Identity) {
-        let transport = Transport::new(identity, self.seed(n), self.origin, Arc::new(provider()));
+        let transport = Transport::new(
+            identity,
+            self.seed(n),
+            self.origin,
+            Arc::new(provider()),
+            crate::limits::MTU,
+        );
         let end = End {
             transport: transport.expect("identity should be valid"),
             offenders: Offenders::default(),

@@ -83,6 +83,10 @@ impl Host for VirtualHost {
         Arc::new(tls::provider())
     }
 
+    fn verifier(&self) -> Arc<dyn ifrit_core::crypto::Verifier> {
+        Arc::new(crate::world::quic::verifier::SharedVerifier)
+    }
+
     fn metadata(&self, path: &Path) -> io::Result<Metadata> {
         self.disk.metadata(path)
     }

@@ -1,6 +1,7 @@
 //! Real nodes: QUIC, TLS and the core as in production, over virtual UDP.
 
 pub(crate) mod tls;
+pub(crate) mod verifier;
 
 use self::tls::TlsRng;
 use super::disk::{DiskWrite, Records};

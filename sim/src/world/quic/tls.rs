@@ -61,6 +61,7 @@ pub fn provider() -> CryptoProvider {
         kx_groups: vec![&Deterministic],
         secure_random: &Deterministic,
         key_provider: &Deterministic,
+        signature_verification_algorithms: super::verifier::TLS_ALGORITHMS,
         ..ifrit_node::internals::provider()
     }
 }
