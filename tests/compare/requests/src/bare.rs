@@ -121,11 +121,11 @@ impl Contender for Bare {
         tokio::time::timeout(timeout, request).await?
     }
 
-    async fn send(&self, total: usize) -> Result<()> {
+    async fn send(&self, total: usize, size: usize) -> Result<()> {
         let (mut out, mut into) = self.0.open_bi().await?;
         out.write_all(&[BULK]).await?;
-        let message = vec![7; MESSAGE];
-        for _ in 0..total / MESSAGE {
+        let message = vec![7; size];
+        for _ in 0..total / size {
             out.write_all(&message).await?;
         }
         out.finish()?;

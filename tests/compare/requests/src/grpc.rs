@@ -2,7 +2,7 @@
 
 use crate::{
     certs::{self, Certs},
-    workloads::{self, Contender, MESSAGE, WORKERS},
+    workloads::{self, Contender, WORKERS},
 };
 use anyhow::Result;
 use bytes::{Buf, BufMut, Bytes};
@@ -188,8 +188,8 @@ impl Contender for Grpc {
         Ok(reply.into_inner().len())
     }
 
-    async fn send(&self, total: usize) -> Result<()> {
-        let messages = (0..total / MESSAGE).map(|_| Bytes::from(vec![7; MESSAGE]));
+    async fn send(&self, total: usize, size: usize) -> Result<()> {
+        let messages = (0..total / size).map(|_| Bytes::from(vec![7; size]));
         let got =
             self.0.clone().send(Request::new(tokio_stream::iter(messages))).await?.into_inner();
         anyhow::ensure!(got[..] == (total as u64).to_be_bytes(), "byte count mismatch");

@@ -33,7 +33,8 @@ use std::{
 };
 use workloads::{Contender, ROWS, round};
 
-const STACKS: [&str; 4] = ["ifrit", "single-runtime", "quinn", "tonic"];
+/// `ethernet` and `jumbo` are Ifrit with the largest packets that such networks carry.
+const STACKS: [&str; 6] = ["ifrit", "ethernet", "jumbo", "single-runtime", "quinn", "tonic"];
 /// Default number of rounds, after one that warms up.
 const ROUNDS: usize = 7;
 /// The first argument of a server process. Its stack and its address follow.
@@ -56,7 +57,7 @@ impl Stack {
         certs: &Certs,
     ) -> Result<Self> {
         Ok(match name {
-            "ifrit" | "single-runtime" | ours::WITH_LIMIT => {
+            "ifrit" | "ethernet" | "jumbo" | "single-runtime" | ours::WITH_LIMIT => {
                 Self::Ours(ours::connect(bind, server, name).await?)
             }
             "quinn" => Self::Bare(bare::connect(server, certs).await?),
@@ -78,11 +79,11 @@ impl Contender for Stack {
         }
     }
 
-    async fn send(&self, total: usize) -> Result<()> {
+    async fn send(&self, total: usize, size: usize) -> Result<()> {
         match self {
-            Self::Ours(client) => client.send(total).await,
-            Self::Bare(client) => client.send(total).await,
-            Self::Grpc(client) => client.send(total).await,
+            Self::Ours(client) => client.send(total, size).await,
+            Self::Bare(client) => client.send(total, size).await,
+            Self::Grpc(client) => client.send(total, size).await,
         }
     }
 }
@@ -91,7 +92,7 @@ impl Contender for Stack {
 async fn serve(name: &str, bind: SocketAddr) -> Result<()> {
     let certs = Certs::from_env()?;
     let (addr, _member) = match name {
-        "ifrit" | "single-runtime" | ours::WITH_LIMIT => {
+        "ifrit" | "ethernet" | "jumbo" | "single-runtime" | ours::WITH_LIMIT => {
             let member = ours::serve(bind, name).await?;
             (member.local_addr(), Some(member))
         }

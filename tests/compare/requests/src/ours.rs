@@ -2,7 +2,7 @@
 
 use crate::{
     path,
-    workloads::{self, Contender, MESSAGE, WORKERS},
+    workloads::{self, Contender, WORKERS},
 };
 use anyhow::Result;
 use bytes::Bytes;
@@ -43,7 +43,14 @@ fn member(id: MemberId, bind: SocketAddr, name: &str) -> Result<Builder> {
         ca.issue(&key.public_key(), id, begin, begin + VALIDITY, u64::from(id.0[0]) + 1);
     let identity = Identity::new(ca.root().der(), &certificate, key)?;
 
-    let member = builder().identity(identity).bind(bind).single_runtime(name == "single-runtime");
+    let mut limits = ifrit::Limits::default();
+    limits.packet_size = match name {
+        "ethernet" => 1452,
+        "jumbo" => 8952,
+        _ => limits.packet_size,
+    };
+
+    let member = builder().identity(identity).bind(bind).limits(limits).single_runtime(name == "single-runtime");
     Ok(if bind.ip().is_loopback() { member } else { member.advertise(path::mirror(bind)) })
 }
 
@@ -77,10 +84,10 @@ impl Contender for Ours {
         Ok(self.0.request(SERVER, body).timeout(timeout).await?.len())
     }
 
-    async fn send(&self, total: usize) -> Result<()> {
+    async fn send(&self, total: usize, size: usize) -> Result<()> {
         let mut stream = self.0.open_stream(SERVER).await?;
-        let message = Bytes::from(vec![7; MESSAGE]);
-        for _ in 0..total / MESSAGE {
+        let message = Bytes::from(vec![7; size]);
+        for _ in 0..total / size {
             stream.send(message.clone()).await?;
         }
         stream.finish().await?;

@@ -198,7 +198,7 @@ async fn stream(client: &Stack) -> Result<f64> {
     let mut total = 16 * MESSAGE;
     loop {
         let began = Instant::now();
-        client.send(total).await?;
+        client.send(total, MESSAGE).await?;
 
         if began.elapsed() >= TRANSFER_TIME {
             return Ok(total as f64 / 1e6 / began.elapsed().as_secs_f64());

@@ -7,10 +7,11 @@ use std::time::{Duration, Instant};
 use tokio::{sync::Semaphore, task::JoinSet};
 
 /// The results of [`round`].
-pub const ROWS: [&str; 8] = [
+pub const ROWS: [&str; 9] = [
     "requests/s of 64 B, 1 concurrent",
     "requests/s of 64 B, 16 concurrent",
     "requests/s of 64 B, 64 concurrent",
+    "thousands of 1 KiB messages per second in a stream",
     "MB/s of a stream, 64 KiB messages",
     "CPU time of that stream at both ends, in µs per MB",
     "MB/s of 8 concurrent downloads of 1 MiB",
@@ -42,9 +43,9 @@ pub trait Contender: Clone + Send + Sync + 'static {
     /// Sends a request, and returns the length of the response.
     fn request(&self, body: Bytes, timeout: Duration)
     -> impl Future<Output = Result<usize>> + Send;
-    /// Sends `total` bytes in messages of [`MESSAGE`] bytes, and waits for the peer to confirm
+    /// Sends `total` bytes in messages of `size` bytes, and waits for the peer to confirm
     /// receipt.
-    fn send(&self, total: usize) -> impl Future<Output = Result<()>> + Send;
+    fn send(&self, total: usize, size: usize) -> impl Future<Output = Result<()>> + Send;
 }
 
 static FILE: [u8; BODY_MAX] = [7; BODY_MAX];
@@ -75,9 +76,13 @@ pub async fn round(client: &impl Contender, server: Pid) -> Result<[f64; ROWS.le
     let some = requests(client, SMALL, 16, SPAN).await?;
     let many = requests(client, SMALL, 64, SPAN).await?;
 
+    let began = Instant::now();
+    client.send(BULK, 1024).await?;
+    let small_messages = (BULK / 1024) as f64 / 1e3 / began.elapsed().as_secs_f64();
+
     let cpu_before = cpu_time(server)?;
     let began = Instant::now();
-    client.send(BULK).await?;
+    client.send(BULK, MESSAGE).await?;
     let stream = BULK as f64 / 1e6 / began.elapsed().as_secs_f64();
     let stream_cpu = (cpu_time(server)? - cpu_before).as_micros() as f64 / (BULK as f64 / 1e6);
 
@@ -90,6 +95,7 @@ pub async fn round(client: &impl Contender, server: Pid) -> Result<[f64; ROWS.le
         one,
         some,
         many,
+        small_messages,
         stream,
         stream_cpu,
         downloads * BODY_MAX as f64 / 1e6,
