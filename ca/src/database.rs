@@ -224,10 +224,8 @@ impl Ca {
     ///
     /// # Errors
     /// Returns [`Missing`](crate::CaErrorKind::Missing), [`Busy`](crate::CaErrorKind::Busy), or a
-    /// database error. Returns [`Unusable`](crate::CaErrorKind::Unusable) if the file is damaged,
-    /// and [`Unusable`](crate::CaErrorKind::Unusable) or [`Unusable`](crate::CaErrorKind::Unusable)
-    /// if its format is unsupported. Returns [`Unusable`](crate::CaErrorKind::Unusable) if it has
-    /// replaced a database with a later key. In these cases, nothing is changed.
+    /// database error. Returns [`Unusable`](crate::CaErrorKind::Unusable) if the file is damaged, has an
+    /// unsupported format, or has replaced a database with a later key. In these cases, nothing is changed.
     pub fn open(dir: &Path) -> Result<Self, CaError> {
         Self::open_on(host::system(), dir)
     }
@@ -652,10 +650,7 @@ fn check_root_file(host: &dyn Host, dir: &Path, root: &Root) -> Result<(), CaErr
 fn check_format(dir: &Path, db: &Database) -> Result<(), CaError> {
     match read_meta(db, "format")?.as_deref() {
         Some([FORMAT]) => Ok(()),
-        Some(&[format]) if format > FORMAT => {
-            Err(CaError(Reason::Newer { dir: dir.into(), format }))
-        }
-        Some(&[format]) => Err(CaError(Reason::Older { dir: dir.into(), format })),
+        Some(&[format]) => Err(CaError(Reason::Format { dir: dir.into(), format })),
         _ => Err(CaError::damaged("format")),
     }
 }

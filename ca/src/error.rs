@@ -50,18 +50,9 @@ pub enum Reason {
     /// The CA is in use by another process.
     #[error("the CA in {} is in use by another process", .0.display())]
     Busy(PathBuf),
-    /// The database was written by a newer version of Ifrit, in an unsupported format.
-    #[error("the CA in {} was written by a newer version of Ifrit (format {format}): run the newer version", dir.display())]
-    Newer {
-        /// The CA's directory.
-        dir: PathBuf,
-        /// The database's format.
-        format: u8,
-    },
-    /// The database was written by an older version of Ifrit, in an unsupported format.
-    #[error("the CA in {} was written by an older version of Ifrit (format {format}) and is no longer supported: run that \
-             version, or create a new cluster in another directory; nothing was changed", dir.display())]
-    Older {
+    /// The database has a format that this version does not support.
+    #[error("the CA in {} has the unsupported format {format}: run the version of Ifrit that wrote it; nothing was changed", dir.display())]
+    Format {
         /// The CA's directory.
         dir: PathBuf,
         /// The database's format.
@@ -292,12 +283,9 @@ impl CaError {
             | RootExpired
             | RevokedKey => CaErrorKind::Invalid,
             Restored | Rotating(_) | TooManyInvites => CaErrorKind::NotYet,
-            Newer { .. }
-            | Older { .. }
-            | Corrupt { .. }
-            | Damaged(_)
-            | WrongKey(_)
-            | Untrusted(_) => CaErrorKind::Unusable,
+            Format { .. } | Corrupt { .. } | Damaged(_) | WrongKey(_) | Untrusted(_) => {
+                CaErrorKind::Unusable
+            }
             Io { .. } | Database(_) => CaErrorKind::Storage,
         }
     }

@@ -322,8 +322,8 @@ fn directory_of_another_version_is_not_modified() {
     assert_eq!(fs::read_to_string(&version).unwrap(), "3\n");
 
     for (format, message) in [
-        ("4\n", &["written by a newer version of Ifrit", "format 4", "expected 3"][..]),
-        ("2\n", &["written by an older version of Ifrit", "new cluster"]),
+        ("4\n", &["unsupported format 4", "instead of 3"][..]),
+        ("2\n", &["unsupported format 2", "nothing was changed"]),
     ] {
         fs::write(&version, format).unwrap();
         let before = contents(&dir);
@@ -348,35 +348,34 @@ fn restored_identity_of_another_version_is_not_replaced() {
     let dir = world.path("node");
     fs::remove_file(dir.join("version")).unwrap();
 
+    raise_format(&dir.join("root.pem"));
+
+    let (invite, before) = (ca.invite(&world, &[]), contents(&dir));
+    world.agent("node", &["--join", &invite]).process.expect_failure(2, &["unsupported format"]);
+    assert_eq!(contents(&dir), before);
+}
+
+/// Makes a root look like one of the next format.
+#[expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
+fn raise_format(root: &std::path::Path) {
     // The parameters are an OCTET STRING of 63 bytes, which begin with their format.
-    let path = dir.join("root.pem");
-    let mut der = load_root(&path).unwrap().der().to_vec();
+    let mut der = load_root(root).unwrap().der().to_vec();
     let start = der.windows(3).position(|bytes| bytes == [4, 63, 3]).unwrap();
     der[start + 2] += 1;
-    let newer_root = pem("CERTIFICATE", &der);
-
-    let invite = ca.invite(&world, &[]);
-    for (root, message) in
-        [(OLDER_ROOT, "older version of Ifrit"), (&newer_root, "newer version of Ifrit")]
-    {
-        fs::write(&path, root).unwrap();
-        let before = contents(&dir);
-        world.agent("node", &["--join", &invite]).process.expect_failure(2, &[message]);
-        assert_eq!(contents(&dir), before);
-    }
+    fs::write(root, pem("CERTIFICATE", &der)).unwrap();
 }
 
 #[test]
-fn running_ca_of_an_older_version_gets_no_command() {
+fn running_ca_of_another_version_gets_no_command() {
     let world = World::new();
     let ca = Ca::init(&world, "ca").serve(&world);
-    fs::write(world.path("ca").join("root.pem"), OLDER_ROOT).unwrap();
+    raise_format(&world.path("ca/root.pem"));
 
     for command in
         [&["rotate", "--overlap", "30d"][..], &["invite"], &["init"], &["serve", "--check"]]
     {
         let output = world.run(&[&["ca"], command, &["--dir", &ca.dir]].concat());
-        output.expect_code(2).expect_stderr(&["created by an older version of Ifrit"]);
+        output.expect_code(2).expect_stderr(&["unsupported format"]);
     }
 }
 
@@ -391,22 +390,6 @@ fn open_cluster_is_not_created_beside_a_restored_database() {
     output.expect_code(2).expect_stderr(&["ca.redb already exists"]);
     assert!(!root.exists());
 }
-
-/// A root whose parameters have format 2.
-const OLDER_ROOT: &str = "\
------BEGIN CERTIFICATE-----
-MIIBzDCCAXKgAwIBAgIBATAKBggqhkjOPQQDAjAhMR8wHQYDVQQDDBZpZnJpdCA0
-Njc3M2M4NTRhYzY5NmQwMB4XDTI2MTIzMTA1MzE1N1oXDTM2MTIyODA1NDE1N1ow
-ITEfMB0GA1UEAwwWaWZyaXQgNDY3NzNjODU0YWM2OTZkMDBZMBMGByqGSM49AgEG
-CCqGSM49AwEHA0IABGAoPEcTgrGTmR8hbBDIlyQ8sqF5pS78LszcRiEUdrxtMdAg
-/LGjYAAeGn8T1uWkBQXnl5NZBc4HSb6PYj3wj5ujgZowgZcwDgYDVR0PAQH/BAQD
-AgEGMB0GA1UdDgQWBBTsghtirUqUBZr99KotlTRZDwuzAzAPBgNVHRMBAf8EBTAD
-AQH/MEcGBmmEy5nkdAQ9BDsCRnc8hUrGltBqRLCKWfWcIT872shoqyYf33v5mN4r
-MuYjAAAD6AABhqAAAAABAQAAB9AAAVGAAAACWDAMBgZphMuZ5GEEAgQAMAoGCCqG
-SM49BAMCA0gAMEUCIQCKu40VEM6SwuduNSJiNFanpzHtEvfR556JiNUol8ZfDAIg
-RPUepQB0aHmIxJFb+C//zJ9VVIwOE2fneScYmNYotTs=
------END CERTIFICATE-----
-";
 
 #[test]
 fn removed_sockets_are_created_again() {

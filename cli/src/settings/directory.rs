@@ -57,9 +57,9 @@ pub(crate) fn check_no_ca(dir: &Path) -> anyhow::Result<()> {
 /// while that version's CA is still running.
 pub(crate) fn check_root_version(dir: &Path) -> anyhow::Result<()> {
     match load_root(&dir.join(ROOT_FILE)) {
-        Err(IdentityError::Certificate(
-            error @ (CertificateError::OlderVersion | CertificateError::NewerVersion),
-        )) => Err(bad_input(format!("{}: {error}", dir.display()))),
+        Err(IdentityError::Certificate(error @ CertificateError::NewerVersion)) => {
+            Err(bad_input(format!("{}: {error}", dir.display())))
+        }
         _ => Ok(()),
     }
 }

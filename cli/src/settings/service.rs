@@ -82,7 +82,7 @@ pub(crate) struct Check {
     timeout: Option<Span>,
     /// Consecutive failures that make a passing instance critical; 3 by default. A refused
     /// connection counts at once.
-    #[serde(default, skip_serializing_if = "Option::is_none", alias = "failures_before_critical")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<u8>, minimum = 1, maximum = 255)]
     failures: Option<NonZeroU8>,
     /// `GET`, which is the default, or `HEAD`.
@@ -282,6 +282,7 @@ impl Registration {
 /// The keys of Consul's service definitions that Ifrit lacks, and what to do instead.
 const ADVICE: &[(&str, &str)] = &[
     ("id name service_id check_id", "remove it: an instance is identified by its name and port"),
+    ("failures_before_critical", "write `failures`"),
     ("checks", "write one `check`"),
     ("meta", "use tags, or publish values"),
     ("weights", "remove it: every instance has weight 1"),

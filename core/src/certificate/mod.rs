@@ -103,13 +103,8 @@ pub enum CertificateError {
     Profile(&'static str),
     /// The certificate has a critical extension, or a format of parameters, that this version does
     /// not support.
-    #[error("certificate requires a newer version of Ifrit")]
+    #[error("the certificate has an unsupported format: run the version of Ifrit that issued it")]
     NewerVersion,
-    /// The root's parameters are in a format that this version no longer supports.
-    #[error(
-        "this cluster was created by an older version of Ifrit and is no longer supported: run that version, or create a new cluster"
-    )]
-    OlderVersion,
     /// The certificate belongs to another cluster.
     #[error("certificate belongs to another cluster")]
     OtherCluster,

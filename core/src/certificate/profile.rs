@@ -306,8 +306,7 @@ fn cluster_params(value: &[u8]) -> Result<ClusterParams, CertificateError> {
     let bytes = octets.as_bytes();
 
     match bytes.first() {
-        Some(&version) if version < params::VERSION => Err(CertificateError::OlderVersion),
-        Some(&version) if version > params::VERSION => Err(NewerVersion),
+        Some(&version) if version != params::VERSION => Err(NewerVersion),
         _ => ClusterParams::decode(bytes).ok_or(Profile("invalid cluster parameters")),
     }
 }

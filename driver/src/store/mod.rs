@@ -136,7 +136,7 @@ pub enum Warning {
 /// need not exist.
 ///
 /// # Errors
-/// Returns [`StoreError::Newer`] or [`StoreError::Older`] if its format is unsupported, or
+/// Returns [`StoreError::Format`] if its format is unsupported, or
 /// [`StoreError::Identity`] if its root requires a newer version.
 pub fn check_version(dir: &Path) -> Result<(), StoreError> {
     check_version_on(&host::System, dir)
@@ -147,18 +147,12 @@ fn check_version_on(host: &dyn Host, dir: &Path) -> Result<(), StoreError> {
     let path = dir.join(VERSION_FILE);
     let bytes = host.read_regular(&path).unwrap_or_default();
     let version = String::from_utf8_lossy(&bytes).trim().parse().unwrap_or(DIRECTORY_VERSION);
-    if version > DIRECTORY_VERSION {
-        return Err(StoreError::Newer { path, version, expected: DIRECTORY_VERSION });
-    }
-    if version < DIRECTORY_VERSION {
-        return Err(StoreError::Older { dir: dir.into() });
+    if version != DIRECTORY_VERSION {
+        return Err(StoreError::Format { path, version, expected: DIRECTORY_VERSION });
     }
 
     // A directory that was restored from a backup has a root, but no version file.
     match IdentityFiles::new(host, dir).root() {
-        Err(IdentityError::Certificate(CertificateError::OlderVersion)) => {
-            Err(StoreError::Older { dir: dir.into() })
-        }
         Err(error @ IdentityError::Certificate(CertificateError::NewerVersion)) => {
             Err(error.into())
         }
@@ -208,23 +202,16 @@ pub enum StoreError {
         /// The underlying I/O error.
         cause: io::Error,
     },
-    /// The file was written by a newer version of Ifrit, in an unsupported format.
-    #[error("{} was written by a newer version of Ifrit (format {version}, expected {expected}): run the newer \
-             version, or use a different directory for this member; nothing was changed", path.display())]
-    Newer {
+    /// The file has a format that this version does not support.
+    #[error("{} has the unsupported format {version}, instead of {expected}: run the version of Ifrit that \
+             wrote it, or use a different directory for this member; nothing was changed", path.display())]
+    Format {
         /// Path of the file.
         path: PathBuf,
         /// Format version of the file.
         version: u32,
         /// The format that this version writes.
         expected: u32,
-    },
-    /// The directory was written by an older version of Ifrit, in an unsupported format.
-    #[error("{} was written by an older version of Ifrit and is no longer supported: run that version, or \
-             enrol this member in a new cluster, with a new directory; nothing was changed", dir.display())]
-    Older {
-        /// Path of the directory.
-        dir: PathBuf,
     },
     /// Another local user controls the directory or the identity.
     #[error(transparent)]
@@ -274,7 +261,7 @@ impl Store {
     ///
     /// # Errors
     /// Returns [`StoreError::Locked`] if another process, or another `Store` in this process, is
-    /// using the directory, [`StoreError::Newer`] or [`StoreError::Older`] if its format is
+    /// using the directory, [`StoreError::Format`] if its format is
     /// unsupported, [`StoreError::Untrusted`] if another user controls it, or [`StoreError::Io`] on
     /// I/O failure.
     pub fn open(dir: &Path) -> Result<Self, StoreError> {
@@ -539,7 +526,7 @@ fn parse_contacts(payload: &[u8]) -> Vec<Contact> {
 ///
 /// # Errors
 /// Returns [`StoreError::Locked`] if the directory is in use, [`StoreError::Untrusted`] if another
-/// user controls it, [`StoreError::Newer`] or [`StoreError::Older`] if its format is unsupported,
+/// user controls it, [`StoreError::Format`] if its format is unsupported,
 /// or [`StoreError::Io`] on I/O failure.
 pub fn check_unused(dir: &Path) -> Result<(), StoreError> {
     let host = host::system();

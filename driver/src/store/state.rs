@@ -133,7 +133,7 @@ impl StateFile {
         };
 
         if let Some(version) = newer_version(&bytes) {
-            return Err(StoreError::Newer {
+            return Err(StoreError::Format {
                 path: path.into(),
                 version: version.into(),
                 expected: VERSION.into(),

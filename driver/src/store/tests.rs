@@ -281,12 +281,12 @@ fn downgrade_is_rejected_without_modifying_files() {
         let newer = fs::read(&path).expect("failed to read file");
         let error = Store::open(dir.path()).expect_err("newer format should be rejected");
         assert!(
-            matches!(&error, StoreError::Newer { path: found, version: 4, .. } if *found == path),
+            matches!(&error, StoreError::Format { path: found, version: 4, .. } if *found == path),
             "{error}"
         );
         let message = error.to_string();
         assert!(
-            message.contains("newer version of Ifrit") && message.contains("run the newer version"),
+            message.contains("unsupported format 4") && message.contains("run the version"),
             "{message}"
         );
         assert_eq!(

@@ -116,10 +116,7 @@ fn is_bad_input(error: &StartError) -> bool {
         | StartError::Store(StoreError::Identity(IdentityError::Io { .. })) => false,
         StartError::Identity(_)
         | StartError::Store(
-            StoreError::Identity(_)
-            | StoreError::Newer { .. }
-            | StoreError::Older { .. }
-            | StoreError::Untrusted(_),
+            StoreError::Identity(_) | StoreError::Format { .. } | StoreError::Untrusted(_),
         )
         | StartError::Config(_) => true,
         StartError::Enrol(error) => !error.is_transient(),

@@ -39,10 +39,9 @@ pub(crate) struct IssueArgs {
 pub(super) fn run(args: &IssueArgs, out: Out) -> anyhow::Result<()> {
     check_no_ca(&args.out)?;
     let mut store = Store::open(&args.out).map_err(|error| match error {
-        StoreError::Locked { .. }
-        | StoreError::Newer { .. }
-        | StoreError::Older { .. }
-        | StoreError::Untrusted(_) => bad_input(error.to_string()),
+        StoreError::Locked { .. } | StoreError::Format { .. } | StoreError::Untrusted(_) => {
+            bad_input(error.to_string())
+        }
         error => error.into(),
     })?;
     if !matches!(store.identity(), Ok(None)) {
