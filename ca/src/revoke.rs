@@ -7,7 +7,6 @@ use super::{
     index::{self, Key},
     rows::{CertificateRecord, RevocationRecord, Row, UNKNOWN_INVITE},
 };
-use data_encoding::BASE64;
 use ifrit_core::{
     MemberId, Wall,
     certificate::Grant,
@@ -611,14 +610,9 @@ pub fn list_to_pem(list: &Revocations) -> String {
 /// Extracts the signed revocation lists from PEM without verifying them. Returns `None` if `text`
 /// contains no list, or a damaged one.
 pub fn lists_from_pem(text: &str) -> Option<Vec<Vec<u8>>> {
-    let begin = format!("-----BEGIN {LABEL}-----");
-    let end = format!("-----END {LABEL}-----");
-    let decode = |block: &str| {
-        let body: String = block.split_once(&end)?.0.split_whitespace().collect();
-        BASE64.decode(body.as_bytes()).ok()
-    };
-
-    let lists = text.split(&begin).skip(1).map(decode).collect::<Option<Vec<_>>>()?;
+    let sections = ::pem::parse_many(text).ok()?.into_iter();
+    let lists =
+        Vec::from_iter(sections.filter(|it| it.tag() == LABEL).map(::pem::Pem::into_contents));
     (!lists.is_empty()).then_some(lists)
 }
 

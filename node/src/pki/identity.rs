@@ -1,7 +1,7 @@
 //! A member's identity: root certificate, member certificate and private key.
 
 use super::verifier::RingVerifier;
-use data_encoding::BASE64;
+use ::pem::{EncodeConfig, LineEnding, Pem};
 use ifrit_core::{
     LocalIdentity, MemberId, Wall,
     certificate::{Certificate, CertificateError, Root},
@@ -181,11 +181,6 @@ pub fn pkcs8(key: &P256Signer) -> Vec<u8> {
 
 /// Encodes `der` as PEM (RFC 7468), with 64 characters per line.
 pub fn pem(label: &str, der: &[u8]) -> String {
-    let mut text = format!("-----BEGIN {label}-----\n");
-    // 48 bytes encode to 64 characters.
-    for line in der.chunks(48) {
-        text += &BASE64.encode(line);
-        text.push('\n');
-    }
-    text + &format!("-----END {label}-----\n")
+    let config = EncodeConfig::new().set_line_ending(LineEnding::LF);
+    ::pem::encode_config(&Pem::new(label, der), config)
 }

@@ -67,25 +67,15 @@ fn paint(style: Style, text: impl Display) -> String {
 /// Escapes `text`, and breaks it between words. The first line starts at the column `first`,
 /// without an indent of its own, and the others at `rest`.
 fn wrap(text: &str, first: usize, rest: usize) -> String {
-    let mut wrapped = String::new();
-    let mut column = first;
-
     // A unit stays with its number.
     let text = escaped(text).replace(" %", "\u{a0}%").replace(" s ", "\u{a0}s ");
-    for word in text.split(' ') {
-        let len = word.chars().count();
-        if wrapped.is_empty() {
-            column += len;
-        } else if column + 1 + len > WIDTH {
-            wrapped += &format!("\n{:rest$}", "");
-            column = rest + len;
-        } else {
-            wrapped.push(' ');
-            column += 1 + len;
-        }
-        wrapped += word;
-    }
-    wrapped.replace('\u{a0}', " ")
+    let (first, rest) = (" ".repeat(first), " ".repeat(rest));
+    let options = textwrap::Options::new(WIDTH)
+        .initial_indent(&first)
+        .subsequent_indent(&rest)
+        .word_splitter(textwrap::WordSplitter::NoHyphenation)
+        .break_words(false);
+    textwrap::fill(&text, options).trim_start().replace('\u{a0}', " ")
 }
 
 /// Wraps `text` as a paragraph with a hanging indent.
