@@ -20,6 +20,7 @@ pub use crate::{
     types::{
         addr::{canonical, host_of, own_addrs},
         event::EventKind,
+        shares::Shares,
         tags::{escaped, is_unprintable},
         text::{format_duration, format_offset, some_of},
     },

@@ -5,7 +5,7 @@ use super::limits::{EVENTS_MAX, Limits};
 use ifrit_core::{BROADCAST_MAX, MemberId};
 use ifrit_node::{
     Broadcast, Event, Topic,
-    internals::{BROADCAST_GENERATIONS_MAX, BROADCAST_OVERHEAD},
+    internals::{BROADCAST_GENERATIONS_MAX, BROADCAST_OVERHEAD, Shares},
 };
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -100,35 +100,14 @@ impl Publish for Broadcast {
     }
 }
 
-/// The share of a queue that each author occupies.
-#[derive(Debug, Default)]
-struct Shares {
-    by_author: BTreeMap<Option<MemberId>, usize>,
-    /// The same shares, smallest first.
-    by_size: BTreeSet<(usize, Option<MemberId>)>,
-}
-
-impl Shares {
-    fn update(&mut self, source: &Source, change: impl FnOnce(usize) -> usize) {
-        let author = author(source);
-        let old = self.by_author.remove(&author).unwrap_or(0);
-        self.by_size.remove(&(old, author));
-
-        let new = change(old);
-        if new > 0 {
-            self.by_author.insert(author, new);
-            self.by_size.insert((new, author));
-        }
-    }
-}
-
 /// A subscriber's queue, which serves its sources round-robin. When it is full, it drops the oldest
 /// item of the [largest source](Self::largest_source).
 #[derive(Debug)]
 struct EventQueue<T> {
     topic: Topic,
     sources: BTreeMap<Source, SourceQueue<T>>,
-    shares: Shares,
+    /// The share of the queue that each author occupies.
+    shares: Shares<Option<MemberId>>,
     /// The source that was served last.
     served: Source,
     /// If the last item was a lag report, the gaps behind it. The subscriber may still be
@@ -204,13 +183,13 @@ impl<T: Publish> EventQueue<T> {
         queue.cost -= item.cost();
         self.cost -= item.cost();
         self.len -= 1;
-        self.shares.update(source, |share| share - item.cost());
+        self.shares.subtract(author(source), item.cost());
         Some(item)
     }
 
     fn push(&mut self, item: T) {
         self.len += 1;
-        self.shares.update(&item.source(), |share| share + item.cost());
+        self.shares.add(author(&item.source()), item.cost());
         self.cost += item.cost();
 
         let queue = self.source(item.source());
@@ -225,7 +204,7 @@ impl<T: Publish> EventQueue<T> {
 
     /// Returns the largest source of the author that has the largest share.
     fn largest_source(&self) -> Option<Source> {
-        let &(_, largest_author) = self.shares.by_size.last()?;
+        let largest_author = self.shares.largest()?;
         let first_source = largest_author.map(|author| (author, Topic::default()));
 
         self.sources

@@ -1,8 +1,8 @@
 //! Recent state transitions observed by the local member, with their evidence. Used by `explain`.
 
-use crate::limits::HISTORY_MAX;
+use crate::{limits::HISTORY_MAX, types::shares::Shares};
 use ifrit_core::{MemberId, Mono, Notification, Now, Wall};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 /// A timestamped state transition. The notification contains the evidence.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,9 +28,8 @@ pub struct History {
     capacity: usize,
     entries: VecDeque<Transition>,
     next: u64,
-    /// Number of entries per member. `order` sorts the members by this count.
-    counts: BTreeMap<Option<MemberId>, usize>,
-    order: BTreeSet<(usize, Option<MemberId>)>,
+    /// Number of entries per member.
+    counts: Shares<Option<MemberId>>,
 }
 
 impl Default for History {
@@ -41,13 +40,7 @@ impl Default for History {
 
 impl History {
     pub(crate) fn new(capacity: usize) -> Self {
-        Self {
-            capacity,
-            entries: VecDeque::new(),
-            next: 0,
-            counts: BTreeMap::new(),
-            order: BTreeSet::new(),
-        }
+        Self { capacity, entries: VecDeque::new(), next: 0, counts: Shares::default() }
     }
 
     /// Returns all retained transitions, oldest first.
@@ -79,7 +72,7 @@ impl History {
         }
 
         let notice = notice.clone();
-        self.adjust_count(notice.subject(), 1);
+        self.counts.add(notice.subject(), 1);
         self.entries.push_back(Transition {
             seq: self.next,
             at: now.mono,
@@ -93,12 +86,12 @@ impl History {
     /// Evicts the oldest entry of the member with the most entries. On a tie, prefers the oldest
     /// entry overall.
     fn evict_one(&mut self) {
-        let Some(&(max_count, heaviest)) = self.order.last() else { return };
+        let Some(heaviest) = self.counts.largest() else { return };
         let subject = |entry: &Transition| entry.notice.subject();
 
         let oldest = self.entries.front().map(subject);
         let is_oldest_heaviest =
-            oldest.is_some_and(|member| self.counts.get(&member) == Some(&max_count));
+            oldest.is_some_and(|member| self.counts.of(member) == self.counts.of(heaviest));
         let index = if is_oldest_heaviest {
             Some(0)
         } else {
@@ -106,18 +99,7 @@ impl History {
         };
 
         if let Some(removed) = index.and_then(|index| self.entries.remove(index)) {
-            self.adjust_count(removed.notice.subject(), -1);
-        }
-    }
-
-    fn adjust_count(&mut self, member: Option<MemberId>, change: isize) {
-        let count = self.counts.remove(&member).unwrap_or(0);
-        self.order.remove(&(count, member));
-
-        let count = count.saturating_add_signed(change);
-        if count > 0 {
-            self.counts.insert(member, count);
-            self.order.insert((count, member));
+            self.counts.subtract(removed.notice.subject(), 1);
         }
     }
 }
@@ -197,7 +179,6 @@ mod tests {
         }
         assert_eq!(history.iter().len(), HISTORY_MAX);
         assert!((1..=100).all(|n| history.for_member(MemberId([n; 32])).count() == 1));
-        assert_eq!(history.counts.values().sum::<usize>(), HISTORY_MAX);
-        assert_eq!(history.counts.len(), history.order.len());
+        assert_eq!(history.counts.total(), HISTORY_MAX);
     }
 }

@@ -9,6 +9,7 @@ pub(crate) mod member;
 pub(crate) mod notice;
 pub(crate) mod problem;
 pub(crate) mod problems;
+pub(crate) mod shares;
 pub(crate) mod summary;
 pub(crate) mod tags;
 pub(crate) mod text;

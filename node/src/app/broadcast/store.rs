@@ -2,7 +2,10 @@
 //! forwarding.
 
 use super::{Validator, frame::Tip};
-use crate::{limits::*, types::flow::Size};
+use crate::{
+    limits::*,
+    types::{flow::Size, shares::Shares},
+};
 use ifrit_core::{
     MemberId, Mono,
     internals::TokenBucket,
@@ -74,8 +77,6 @@ struct Author {
     /// Lowest generation that has not ended.
     floor: u64,
     series: BTreeMap<SeriesId, Series>,
-    /// Number of bytes stored, including overhead.
-    bytes: usize,
     /// Number of bytes ever stored.
     appended: u64,
     quota: TokenBucket,
@@ -98,11 +99,10 @@ pub(super) struct Position {
 pub(super) struct MessageStore {
     capacity: usize,
     authors: BTreeMap<MemberId, Author>,
-    /// Authors ordered by the number of bytes stored.
-    sizes: BTreeSet<(usize, MemberId)>,
+    /// Number of bytes stored for each author, including overhead.
+    sizes: Shares<MemberId>,
     /// Maps the tip of every stored message to its series.
     tips: BTreeMap<Tip, SeriesId>,
-    bytes: usize,
 }
 
 /// Returns the storage cost of a message, in bytes.
@@ -112,13 +112,7 @@ pub(super) fn size(message: &BroadcastMessage) -> usize {
 
 impl MessageStore {
     pub(super) fn new(capacity: usize) -> Self {
-        Self {
-            capacity,
-            authors: BTreeMap::new(),
-            sizes: BTreeSet::new(),
-            tips: BTreeMap::new(),
-            bytes: 0,
-        }
+        Self { capacity, authors: BTreeMap::new(), sizes: Shares::default(), tips: BTreeMap::new() }
     }
 
     pub(super) fn capacity(&self) -> usize {
@@ -126,7 +120,7 @@ impl MessageStore {
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.bytes
+        self.sizes.total()
     }
 
     fn series(&self, series_id: SeriesId) -> Option<&Series> {
@@ -141,7 +135,6 @@ impl MessageStore {
         self.authors.entry(id).or_insert_with(|| Author {
             floor: 0,
             series: BTreeMap::new(),
-            bytes: 0,
             appended: 0,
             quota: TokenBucket::default(),
             last_seen: now,
@@ -210,9 +203,9 @@ impl MessageStore {
 
     /// Returns all series that have stored messages.
     pub(super) fn all_series(&self) -> impl Iterator<Item = SeriesId> + '_ {
-        self.sizes.iter().flat_map(|(_, author)| {
+        self.sizes.holders().flat_map(|author| {
             let series =
-                self.authors[author].series.iter().filter(|(_, series)| !series.stored.is_empty());
+                self.authors[&author].series.iter().filter(|(_, series)| !series.stored.is_empty());
             series.map(|(series_id, _)| *series_id)
         })
     }
@@ -270,7 +263,7 @@ impl MessageStore {
         series.bytes += size;
 
         self.tips.insert(tip, series_id);
-        self.resize(series_id.author, size as isize);
+        self.sizes.add(series_id.author, size);
     }
 
     /// Skips ahead to `next`, giving up on earlier broadcasts, which were sent no later than
@@ -351,12 +344,12 @@ impl MessageStore {
     /// most bytes stored. `is_only_copy` tells whether a local broadcast still waits for its first
     /// confirmation.
     pub(super) fn evict(&mut self, author: MemberId, is_only_copy: impl Fn(SeriesId, u64) -> bool) {
-        while self.authors[&author].bytes > BROADCAST_STORED_PER_AUTHOR {
+        while self.sizes.of(author) > BROADCAST_STORED_PER_AUTHOR {
             self.drop_oldest_of(author, &is_only_copy);
         }
-        while self.bytes > self.capacity {
-            let Some((_, largest)) = self.sizes.last() else { return };
-            self.drop_oldest_of(*largest, &is_only_copy);
+        while self.sizes.total() > self.capacity {
+            let Some(largest) = self.sizes.largest() else { return };
+            self.drop_oldest_of(largest, &is_only_copy);
         }
     }
 
@@ -371,7 +364,7 @@ impl MessageStore {
         let author = &self.authors[&id];
         let candidates = author.series.iter().filter_map(|(series_id, series)| {
             let oldest = series.stored.front()?;
-            let is_old = author.appended - oldest.offset > author.bytes as u64 / 2;
+            let is_old = author.appended - oldest.offset > self.sizes.of(id) as u64 / 2;
             let has_copy = !is_only_copy(*series_id, series.first());
             Some((is_old && series.stored.len() > 1, is_old, has_copy, series.bytes, *series_id))
         });
@@ -391,18 +384,8 @@ impl MessageStore {
         series.dropped = Some(sent);
         series.bytes -= size(&message);
         self.tips.remove(&tip);
-        self.resize(series_id.author, -(size(&message) as isize));
+        self.sizes.subtract(series_id.author, size(&message));
         true
-    }
-
-    fn resize(&mut self, id: MemberId, by: isize) {
-        let Some(author) = self.authors.get_mut(&id) else { return };
-        self.sizes.remove(&(author.bytes, id));
-        author.bytes = author.bytes.saturating_add_signed(by);
-        self.bytes = self.bytes.saturating_add_signed(by);
-        if author.bytes > 0 {
-            self.sizes.insert((author.bytes, id));
-        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Tracks memory usage per member and finds the largest entry.
 
+use crate::types::shares::Shares;
 use ifrit_core::MemberId;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,32 +8,25 @@ use std::collections::{BTreeMap, BTreeSet};
 /// trigger a scan with every byte it sends.
 #[derive(Debug)]
 pub(super) struct Ledger<K> {
-    accounts: BTreeMap<MemberId, Account<K>>,
-    /// Members ordered by memory usage.
-    sizes: BTreeSet<(usize, MemberId)>,
-    total: usize,
-}
-
-#[derive(Debug)]
-struct Account<K> {
-    bytes: usize,
-    entries: BTreeSet<(usize, K)>,
+    shares: Shares<MemberId>,
+    /// Each member's entries, smallest first.
+    entries: BTreeMap<MemberId, BTreeSet<(usize, K)>>,
 }
 
 impl<K> Default for Ledger<K> {
     fn default() -> Self {
-        Self { accounts: BTreeMap::new(), sizes: BTreeSet::new(), total: 0 }
+        Self { shares: Shares::default(), entries: BTreeMap::new() }
     }
 }
 
 impl<K: Ord + Copy> Ledger<K> {
     pub(super) fn total(&self) -> usize {
-        self.total
+        self.shares.total()
     }
 
     /// Returns the number of bytes charged to `member`.
     pub(super) fn usage(&self, member: &MemberId) -> usize {
-        self.accounts.get(member).map_or(0, |account| account.bytes)
+        self.shares.of(*member)
     }
 
     /// Changes the size of the member's entry `key` from `old` to `new` bytes.
@@ -40,32 +34,23 @@ impl<K: Ord + Copy> Ledger<K> {
         if old == new {
             return;
         }
+        self.shares.subtract(member, old);
+        self.shares.add(member, new);
 
-        let account = self
-            .accounts
-            .entry(member)
-            .or_insert_with(|| Account { bytes: 0, entries: BTreeSet::new() });
-        self.sizes.remove(&(account.bytes, member));
-        account.entries.remove(&(old, key));
+        let entries = self.entries.entry(member).or_default();
+        entries.remove(&(old, key));
         if new > 0 {
-            account.entries.insert((new, key));
-        }
-
-        account.bytes = account.bytes - old + new;
-        self.total = self.total - old + new;
-
-        if account.entries.is_empty() {
-            self.accounts.remove(&member);
-        } else {
-            self.sizes.insert((account.bytes, member));
+            entries.insert((new, key));
+        } else if entries.is_empty() {
+            self.entries.remove(&member);
         }
     }
 
     /// Returns the member that uses the most memory, with its largest entry and that entry's size.
     pub(super) fn largest(&self) -> Option<(MemberId, K, usize)> {
-        let (_, member) = self.sizes.last()?;
-        let (size, key) = self.accounts.get(member)?.entries.last()?;
-        Some((*member, *key, *size))
+        let member = self.shares.largest()?;
+        let (size, key) = self.entries.get(&member)?.last()?;
+        Some((member, *key, *size))
     }
 }
 
@@ -91,6 +76,6 @@ mod tests {
         assert_eq!((ledger.total(), ledger.usage(&a), ledger.largest()), (25, 0, Some((b, 3, 25))));
         ledger.set(b, 3, 25, 0);
         assert_eq!((ledger.total(), ledger.largest()), (0, None));
-        assert!(ledger.accounts.is_empty() && ledger.sizes.is_empty());
+        assert!(ledger.entries.is_empty());
     }
 }

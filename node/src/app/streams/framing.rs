@@ -15,7 +15,7 @@ use crate::{
         io::Io,
     },
     limits::{SMALL_MAX, STREAM_BYTES_PER_PEER, STREAM_BYTES_TOTAL, STREAM_MESSAGE_MAX},
-    types::code::Code,
+    types::{code::Code, shares::Shares},
 };
 use bytes::Bytes;
 use ifrit_core::MemberId;
@@ -53,8 +53,7 @@ pub(crate) struct Framing {
     outgoing: BTreeMap<StreamId, Outgoing>,
     incoming: BTreeMap<StreamId, Incoming>,
     /// Bytes reserved for each peer's incoming messages.
-    reserved: BTreeMap<MemberId, usize>,
-    reserved_total: usize,
+    reserved: Shares<MemberId>,
     /// Streams blocked because their peer's memory quota is exhausted, oldest first.
     waiting: BTreeMap<MemberId, VecDeque<StreamId>>,
     /// Peers that have released memory and whose waiting streams should be woken.
@@ -224,9 +223,9 @@ impl Framing {
         streams: &mut MessageStreams,
         io: &mut Io<'_>,
     ) -> bool {
-        let reserved = self.reserved.get(&peer).copied().unwrap_or(0);
+        let reserved = self.reserved.of(peer);
         let fits = len <= SMALL_MAX || reserved + len <= STREAM_BYTES_PER_PEER;
-        while fits && self.reserved_total + len > STREAM_BYTES_TOTAL {
+        while fits && self.reserved.total() + len > STREAM_BYTES_TOTAL {
             if !self.evict(streams, io) {
                 break;
             }
@@ -237,8 +236,7 @@ impl Framing {
         if fits {
             message.state = ReadState::Body(len);
             message.buf = Vec::with_capacity(len);
-            *self.reserved.entry(peer).or_default() += len;
-            self.reserved_total += len;
+            self.reserved.add(peer, len);
             if was_waiting {
                 self.dequeue(peer, id);
             }
@@ -260,7 +258,7 @@ impl Framing {
     /// few peers that never complete a message could starve all others. Returns `false` if there is
     /// nothing to evict.
     fn evict(&mut self, streams: &mut MessageStreams, io: &mut Io<'_>) -> bool {
-        let Some((&peer, _)) = self.reserved.iter().max_by_key(|(_, bytes)| **bytes) else {
+        let Some(peer) = self.reserved.largest() else {
             return false;
         };
         let peer_messages = self.incoming.iter().filter(|(_, message)| message.peer == peer);
@@ -315,14 +313,7 @@ impl Framing {
             self.dequeue(peer, id);
         }
 
-        let bytes = message.reserved();
-        if let Entry::Occupied(mut reserved) = self.reserved.entry(peer) {
-            *reserved.get_mut() -= bytes;
-            self.reserved_total -= bytes;
-            if *reserved.get() == 0 {
-                reserved.remove();
-            }
-        }
+        self.reserved.subtract(peer, message.reserved());
 
         if message.state != ReadState::Prefix && self.waiting.contains_key(&peer) {
             self.released.insert(peer);

@@ -44,15 +44,15 @@ impl Reader {
             }
         }
         let framing = framing(world);
-        assert!(framing.reserved_total <= STREAM_BYTES_TOTAL);
-        for peer in framing.reserved.keys() {
-            let messages = framing.incoming.values().filter(|message| message.peer == *peer);
+        assert!(framing.reserved.total() <= STREAM_BYTES_TOTAL);
+        for peer in framing.reserved.holders() {
+            let messages = framing.incoming.values().filter(|message| message.peer == peer);
             let large = messages.map(Incoming::reserved).filter(|len| *len >= LARGE);
             assert!(large.sum::<usize>() <= STREAM_BYTES_PER_PEER);
         }
         assert_eq!(
             framing.incoming.values().map(Incoming::reserved).sum::<usize>(),
-            framing.reserved_total
+            framing.reserved.total()
         );
         assert!(
             framing
@@ -116,7 +116,7 @@ fn start_messages(world: &mut World, from: u8, count: usize, len: usize) {
 fn saturated(members: u8) -> (World, Reader) {
     let (mut world, mut reader) = (World::joined(members), Reader::default());
     start_messages(&mut world, 2, PER_PEER, STREAM_MESSAGE_MAX);
-    reader.until(&mut world, |_, framing| framing.reserved_total == STREAM_BYTES_PER_PEER);
+    reader.until(&mut world, |_, framing| framing.reserved.total() == STREAM_BYTES_PER_PEER);
     (world, reader)
 }
 
@@ -163,7 +163,7 @@ fn exceeding_global_limit_evicts_one_partial_message() {
     for n in 2..10 {
         start_messages(&mut world, n, PER_PEER, STREAM_MESSAGE_MAX);
     }
-    reader.until(&mut world, |_, framing| framing.reserved_total == STREAM_BYTES_TOTAL);
+    reader.until(&mut world, |_, framing| framing.reserved.total() == STREAM_BYTES_TOTAL);
     // The eviction is reported even if the application is not reading that stream.
     reader.ignored.extend(reserving(&world));
     start_messages(&mut world, 10, 1, LARGE);
@@ -178,7 +178,7 @@ fn lost_link_releases_reserved_memory() {
     reader.until(&mut world, |_, framing| waiting(framing).len() == 4);
     world.call(2, |node, now| node.close(now));
     reader.until(&mut world, |_, framing| framing.incoming.is_empty());
-    assert!(framing(&world).reserved.is_empty() && framing(&world).waiting.is_empty());
+    assert!(framing(&world).reserved.largest().is_none() && framing(&world).waiting.is_empty());
 }
 
 #[test]
@@ -213,7 +213,7 @@ fn late_read_of_woken_stream_does_not_cancel_other_wakeups() {
     let first = reserving(&world)[0];
     stop(&mut world, first);
     start_messages(&mut world, 2, 2, STREAM_MESSAGE_MAX / 2);
-    reader.until(&mut world, |_, framing| framing.reserved_total == STREAM_BYTES_PER_PEER);
+    reader.until(&mut world, |_, framing| framing.reserved.total() == STREAM_BYTES_PER_PEER);
     start_messages(&mut world, 2, 1, LARGE);
     reader.until(&mut world, |_, framing| waiting(framing).len() == 1);
     let half = *reserving(&world).last().unwrap();
