@@ -1,17 +1,20 @@
 //! A cluster member as a sans-IO state machine: [`Node::handle`] takes inputs, and [`Node::poll`]
 //! returns outputs.
 
+mod actions;
 mod addresses;
 mod api;
 mod awaited;
 mod calls;
 mod config;
 mod diagnosis;
+mod link_events;
 mod lookups;
 pub(crate) mod owners;
 #[cfg(any(test, feature = "raw-frames"))]
 mod raw;
 mod renewal;
+mod seed_dials;
 mod seeds;
 mod shutdown;
 pub(crate) mod tap;

@@ -3,45 +3,43 @@
 mod actions;
 mod churn;
 mod faults;
+mod finish;
+mod notices;
 mod operator;
 mod paths;
 
 use self::{churn::Cycle, faults::Sites, operator::Operator};
 use super::{
-    CallCounter, ClusterSummary, Completion, Operation, Options, Outcome, Unchecked, Verdict,
-    ViewSizes, Violation,
+    CallCounter, Options, Outcome, ViewSizes, Violation,
     active_period::ActivePeriod,
-    checks::{self, Checks, Occasion},
+    checks::{Checks, Occasion},
     disturbances::{Disturbance, DisturbanceKind, Disturbances},
-    expectations::{Extra, evaluate},
     expected_views::Expected,
     messages::MessageLog,
-    meter::{Meter, peak_rss_bytes},
+    meter::Meter,
     outcome::round,
     script::Script,
     selector::Chooser,
     stats::Stats,
     timeline::Timeline,
     usage::Usage,
-    witness::{Counts, MessageFault, Witnesses},
+    witness::Witnesses,
 };
 use crate::{
     adversary::{self, StrategyInput},
-    invariant::{Finding, UNDETECTED, premises::STABLE_IDENTITIES},
-    numbers,
+    invariant::Finding,
     rng::{CounterRng, Decision},
     scenario::{
         Adversary, Error, NO_STRATEGY, Scenario, ScenarioAction, Selector, Start, attack::SCRIPTED,
-        preset_name,
     },
     world::{
-        Observation, Service, Setup, World,
+        Service, Setup, World,
         queue::Queue,
         snapshot::{FaultKind, GroundTruth, Views, WorldSnapshot},
     },
 };
 use core::time::Duration;
-use ifrit_core::{Mono, Notification, params::Params};
+use ifrit_core::{Mono, params::Params};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Name of the violation for the first panic of the user's program.
@@ -372,175 +370,6 @@ impl<'a> Runner<'a> {
         }
     }
 
-    /// Processes the notifications that applications have received.
-    fn take_notices(&mut self) {
-        self.follow_processes();
-        self.follow_program();
-        self.take_crashed_adversaries();
-        self.record_saturation();
-        self.report_steps();
-
-        for observed in self.state.world.take_observations() {
-            self.record(&observed);
-            self.check(Occasion::Notice(&observed));
-            self.options.tell(|listener| listener.on_notice(&self.state.snapshot(), &observed));
-            self.report_witnesses();
-
-            if let Notification::Up { member, .. } = &observed.notice
-                && self.scenario.greet_on_up
-                && self.is_active(observed.observer)
-            {
-                let world = &mut self.state.world;
-                world.greet_on_up(observed.observer, world.index(member));
-            }
-        }
-
-        self.take_calls();
-    }
-
-    /// Counts the calls and messages that have ended without a notification.
-    fn take_calls(&mut self) {
-        for completion in self.messages.take_stopped(&mut self.state.world) {
-            self.count(&completion);
-        }
-
-        for index in self.call_counter.completed() as usize..self.state.world.loads.calls.len() {
-            let world = &self.state.world;
-            self.count(&Completion::of_call(&world.loads.calls[index], world));
-        }
-    }
-
-    fn count(&mut self, completion: &Completion) {
-        let counter = match completion.operation {
-            Operation::Call => &mut self.call_counter,
-            Operation::Message => &mut self.message_counter,
-        };
-        counter.add(completion);
-
-        self.witnesses.on_completion(completion, counter);
-        self.options.tell(|listener| listener.on_completion(completion));
-        self.report_witnesses();
-    }
-
-    fn report_steps(&mut self) {
-        for step in self.state.world.steps.take() {
-            self.options.tell(|listener| listener.on_step(&self.state.snapshot(), &step));
-        }
-    }
-
-    /// Shows new witnesses to the listeners, while the views can still explain them.
-    fn report_witnesses(&mut self) {
-        for witness in self.witnesses.take_unreported() {
-            self.options.tell(|listener| listener.on_witness(&self.state.snapshot(), &witness));
-        }
-    }
-
-    fn record(&mut self, observed: &Observation) {
-        let observer = observed.observer;
-        match &observed.notice {
-            Notification::Message { from, bytes } => {
-                let from = self.state.world.index(from);
-                self.messages.on_delivered((from, observer), bytes);
-                if self.messages.totals.wrong > 0 {
-                    let fault = "is duplicated, reordered or corrupted";
-                    self.witnesses.on_message_fault(
-                        observed.at,
-                        (from, observer),
-                        MessageFault::Wrong,
-                        fault,
-                    );
-                }
-            }
-            Notification::Sent { to, result, .. } => {
-                let to = self.state.world.index(to);
-                if let Err(error) = result {
-                    let kind = self.message_fault(to);
-                    let totals = &mut self.messages.totals;
-                    totals.failed += u64::from(kind == MessageFault::Lost);
-                    totals.undeliverable += u64::from(kind == MessageFault::Undeliverable);
-
-                    let fault = format!("fails: {error}");
-                    self.witnesses.on_message_fault(observed.at, (observer, to), kind, &fault);
-                }
-                if let Some(completion) =
-                    self.messages.on_sent((observer, to), *result, observed.at)
-                {
-                    self.count(&completion);
-                }
-                self.messages.resume(&mut self.state.world, (observer, to));
-            }
-            Notification::Joined { .. } => {
-                self.state.truth.facts[observer].joined.get_or_insert(observed.at);
-                self.stats.on_join(observer, observed.at);
-
-                // A member that has expired by its own clock sees itself as live again.
-                if self.state.views.set(observer, observer, true, observed.at) {
-                    self.expected.changed(observer, observer, true, observed.at);
-                }
-            }
-            _ => self.record_liveness(observed),
-        }
-    }
-
-    /// Classifies a message that has not reached `recipient`.
-    fn message_fault(&self, recipient: usize) -> MessageFault {
-        let fact = &self.state.truth.facts[recipient];
-        if fact.is_running() && fact.left.is_none() {
-            MessageFault::Lost
-        } else {
-            MessageFault::Undeliverable
-        }
-    }
-
-    /// Updates the views and statistics if a notification says whether a member is live.
-    fn record_liveness(&mut self, observed: &Observation) {
-        let Some((subject, live)) = observed.notice.liveness() else { return };
-        let observer = observed.observer;
-        let now = observed.at;
-        let RunState { world, truth, views, .. } = &mut self.state;
-        let id = subject;
-        let subject = world.index(&id);
-        // An ephemeral member may have returned under a new id.
-        if world.id(subject) != id {
-            return;
-        }
-
-        let changed = views.set(observer, subject, live, now);
-        if changed {
-            let was_wrong = self.expected.converged_at().is_none();
-            self.expected.changed(observer, subject, live, now);
-            if was_wrong && self.expected.converged_at().is_some() {
-                self.witnesses.on_convergence(now, Some((observer, subject)));
-            }
-        }
-
-        if let Notification::Down { epoch, .. } = observed.notice {
-            truth.facts[subject].overloaded_at =
-                world.overloaded_at(subject).max(world.overflowed_at(observer));
-            self.stats.down(observer, subject, epoch, truth, now);
-        }
-        if changed {
-            self.stats.changed(observer, subject, live, truth, now);
-        }
-
-        let snapshot = self.state.snapshot();
-        if changed
-            && !live
-            && let Some(delay) = self.stats.record_detection(observer, subject, snapshot.truth, now)
-        {
-            self.witnesses.on_delay(&snapshot, delay);
-        }
-
-        let transitions = self.stats.transitions();
-        let counts = Counts {
-            false_removals: self.stats.false_removals(),
-            removals: self.stats.removals(),
-            transitions_healthy: transitions.healthy,
-            disturbed_transitions: transitions.disturbed_max,
-        };
-        self.witnesses.on_transition(&snapshot, (observer, subject), counts);
-    }
-
     fn every_second(&mut self) {
         self.supervise();
         self.follow_program();
@@ -619,155 +448,6 @@ impl<'a> Runner<'a> {
         if was_wrong && self.expected.converged_at().is_some() {
             self.witnesses.on_convergence(world.now(), wrong_pair);
         }
-    }
-
-    /// Records a violation for each crash that some healthy member did not detect in time.
-    /// Returns the reason instead if that cannot be judged.
-    fn check_detection(&mut self) -> Option<Unchecked> {
-        let snapshot = self.state.snapshot();
-        let now = snapshot.now();
-        let undetected = self.stats.end(snapshot.truth, snapshot.params, now);
-        if let Some(fault) = snapshot.breach(&STABLE_IDENTITIES, now) {
-            let reason = checks::blame(&snapshot, fault);
-            return Some(Unchecked { invariant: UNDETECTED.into(), reason, is_partial: false });
-        }
-
-        for crash in undetected {
-            let member = crash.member;
-            let observers = numbers::member_list(&crash.observers);
-            let ago = numbers::seconds(now.since(crash.at).as_secs_f64());
-            let detail = format!(
-                "member {member} crashed {ago} ago, and is still seen as live by {observers}"
-            );
-
-            let finding = Finding::pair(crash.observers[0], member, detail);
-            let violation = Violation::new(UNDETECTED, now.since(self.origin), finding);
-            self.witnesses.on_violation(&violation);
-            self.checks.violations.push(violation);
-        }
-        None
-    }
-
-    /// Finds the witnesses of what is wrong or pending at the end of the run.
-    fn find_final_witnesses(&mut self, usage: &Usage) {
-        let snapshot = self.state.snapshot();
-        let now = snapshot.now();
-
-        if let Some(delay) = self.stats.unnoticed(snapshot.truth, now) {
-            self.witnesses.on_delay(&snapshot, delay);
-        }
-        for (from, to) in self.messages.outstanding() {
-            let kind = self.message_fault(to);
-            self.witnesses.on_message_fault(now, (from, to), kind, "has not arrived");
-        }
-        self.witnesses.on_end(&snapshot, &self.expected, usage);
-    }
-
-    fn finish(mut self) -> (Outcome, World) {
-        self.every_second();
-        self.check(Occasion::End);
-        let mut unchecked = self.checks.unchecked(&self.state.snapshot());
-        unchecked.extend(self.check_detection());
-        let not_exercised =
-            unchecked.iter().filter(|it| !it.is_partial).map(|it| it.invariant.clone()).collect();
-
-        let usage = Usage::since(&self.usage_before, &self.state.snapshot());
-        self.find_final_witnesses(&usage);
-
-        let RunState { world, truth, views, params } = &self.state;
-        let now = world.now();
-        let seconds = |at: Mono| round(at.since(self.origin).as_secs_f64());
-        let records = world.records_bytes();
-        let virtual_s = self.scenario.until.as_secs_f64() * self.scenario.members as f64;
-        let converged_at = self.expected.converged_at();
-        let calm = self.timeline.last_disturbance();
-
-        let outcome = Outcome {
-            format: 1,
-            scenario: self.scenario.name.clone(),
-            seed: self.seed,
-            settings: self
-                .scenario
-                .settings()
-                .iter()
-                .map(|it| (it.key().into(), it.value().into()))
-                .collect(),
-            members: self.scenario.members,
-            cluster: ClusterSummary {
-                rings: params.rings,
-                patience_s: params.patience.as_secs_f64(),
-                preset: preset_name(self.scenario.preset).into(),
-                stack: self.scenario.stack,
-            },
-            verdict: Verdict::Pass,
-            violations: core::mem::take(&mut self.checks.violations),
-            excused: core::mem::take(&mut self.checks.excused),
-            not_exercised,
-            unchecked,
-            // `undetected` is one of them.
-            invariants: Some(self.checks.len() + 1),
-            calls: self.call_counter.stats(world.loads.calls_made),
-            messages: self.message_counter.stats(self.messages.totals.requested),
-            messages_delivered: self.messages.totals.delivered,
-            broadcasts: super::BroadcastStats::of(&self.state.snapshot()),
-            view: view_sizes(truth, views, &self.expected),
-            converged_at_s: converged_at.map(seconds),
-            converged_after_s: converged_at
-                .map(|at| round(at.since(self.origin + calm).as_secs_f64())),
-            removals: self.stats.removals(),
-            false_removals: self.stats.false_removals(),
-            excused_removals: self.stats.excused_removals(),
-            removed_members: self.stats.removed_members(),
-            transitions: self.stats.transitions(),
-            detection: self.stats.detection(),
-            crashes: self.stats.crashes(),
-            overflowed: (0..world.len())
-                .filter(|member| world.overflowed_at(*member).is_some())
-                .collect(),
-            saturated: Vec::from_iter(BTreeSet::from_iter(
-                world.net.saturated().map(|(member, _)| member),
-            )),
-            records: usage.records(),
-            traffic: usage.traffic(),
-            cpu_us_per_member_per_s: self.meter.cpu_us().map(|us| round(us / virtual_s)),
-            events: world.journal().events_handled() - self.events_before,
-            wall_s: round(self.meter.wall_s()),
-            peak_rss_bytes: peak_rss_bytes(),
-            digest: String::new(),
-        };
-
-        let extra = Extra {
-            until: self.scenario.until,
-            calm,
-            messages: self.messages.totals,
-            unnoticed: self.stats.unnoticed(truth, now).map(|delay| delay.waited),
-            unnoticed_at_restart: self.stats.unnoticed_at_restart(),
-            exempt: (0..world.len())
-                .filter(|member| {
-                    truth.facts[*member].is_present() && self.disturbances.exempt[*member]
-                })
-                .count(),
-            has_checked_view: (0..world.len()).any(|member| {
-                truth.facts[member].is_present() && !self.disturbances.exempt[member]
-            }),
-            has_disturbed: truth
-                .facts
-                .iter()
-                .any(|fact| fact.disturbed_until.max(fact.partitioned_until) > Mono::ORIGIN),
-            since_send: now.since(self.messages.last_send),
-            bytes_per_records: if records == 0 { 0.0 } else { usage.mean_bytes() / records as f64 },
-        };
-
-        let (outcome, checks) = evaluate(
-            &self.scenario.expect,
-            outcome,
-            extra,
-            &self.state.snapshot(),
-            &mut self.witnesses,
-        );
-        self.report_witnesses();
-        self.options.tell(|listener| listener.on_end(&self.state.snapshot(), &checks));
-        (outcome.seal(self.state.world.digest()), self.state.world)
     }
 }
 
