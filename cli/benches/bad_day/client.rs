@@ -19,8 +19,9 @@ pub(crate) const UPLINK_VALUES: u32 = EDGE_UPLINK.rate as u32 / VALUE_BYTES as u
 pub(crate) const CAPACITY: u32 =
     UPLINK_VALUES * (MEMBERS * MEMBERS) as u32 / (SITE * (MEMBERS - SITE)) as u32;
 
-const WRITES_PER_SECOND: u32 = 10;
-pub(crate) const READS_PER_SECOND: u32 = 30;
+/// The steady load takes a seventh of the uplink.
+const WRITES_PER_SECOND: u32 = CAPACITY / 27;
+pub(crate) const READS_PER_SECOND: u32 = CAPACITY / 9;
 
 pub(crate) struct Client<D> {
     pub(crate) deployment: D,
@@ -177,6 +178,7 @@ impl<D: Deployment> Client<D> {
                 self.finish(number, Outcome::new(response, &expected));
             }
             Output::Event(event) => self.history.events.push((self.now(), member, *event)),
+            Output::Broadcast(author) => self.history.broadcasts.push((self.now(), member, author)),
             Output::Sent(bytes) => self.history.sent.push((self.now(), bytes)),
             Output::Left(result) => {
                 self.left.insert(member);

@@ -54,6 +54,8 @@ impl<D: Deployment> Day<D> {
             day.phase(Kind::Partition, |day| {
                 day.cut_off_edge(day.client.history.detection_bound + DETECTED)
             });
+            day.phase(Kind::ReadBack, Self::read_back);
+            day.phase(Kind::PowerCut, Self::power_cut);
         }
 
         day.phase(Kind::ReadBack, Self::read_back);
@@ -166,6 +168,15 @@ impl<D: Deployment> Day<D> {
         self.client.deployment.set_barrier(Barrier::Partition);
         self.client.run_for(duration);
         self.client.deployment.set_barrier(Barrier::None);
+    }
+
+    fn power_cut(&mut self) {
+        EDGE_SITE.for_each(|member| self.client.kill(member));
+        self.client.run_for(self.client.history.detection_bound + DETECTED);
+
+        EDGE_SITE.for_each(|member| self.client.deployment.start(member));
+        let all_serve = |client: &Client<D>| EDGE_SITE.clone().all(|it| client.is_serving(it));
+        self.expect("the edge site serves again", RECOVERY, all_serve);
     }
 
     fn read_back(&mut self) {

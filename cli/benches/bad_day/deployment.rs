@@ -14,8 +14,8 @@ pub(crate) const EDGE_SITE: Range<usize> = 2 * SITE..MEMBERS;
 pub(crate) const BACKBONE: Path = Path { round_trip: Duration::from_millis(40), loss: 0.0 };
 /// The path between the edge site and any other.
 pub(crate) const EDGE_PATH: Path = Path { round_trip: Duration::from_millis(100), loss: 0.005 };
-/// Four times what the preset `lan` needs for this site. No other link is limited.
-pub(crate) const EDGE_UPLINK: Capacity = Capacity { rate: 250_000, queue: Duration::from_secs(2) };
+/// The least that the preset `lan` needs for this site: 512 kbit/s. No other link is limited.
+pub(crate) const EDGE_UPLINK: Capacity = Capacity { rate: 64_000, queue: Duration::from_secs(2) };
 
 /// Members renew their certificates every 60 to 80 s.
 pub(crate) const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(120);

@@ -13,6 +13,8 @@ pub(crate) struct History {
     pub(crate) events: Vec<(Duration, usize, Event)>,
     /// Each member's own traffic in each second: the time of the report, and the bytes.
     pub(crate) sent: Vec<(Duration, u64)>,
+    /// Each delivered broadcast: the time, the recipient and the author.
+    pub(crate) broadcasts: Vec<(Duration, usize, MemberId)>,
     pub(crate) phases: Vec<Phase>,
     pub(crate) ids: BTreeMap<usize, MemberId>,
     /// The longest time that this cluster may take to report an unreachable member down.
@@ -105,6 +107,8 @@ pub(crate) enum Kind {
     ReadBack,
     Crash(usize),
     Partition,
+    /// All members of the edge site crash, and later start at once.
+    PowerCut,
 }
 
 impl Kind {
@@ -121,6 +125,7 @@ impl Kind {
             Self::ReadBack => "read-back",
             Self::Crash(_) => "crash",
             Self::Partition => "partition",
+            Self::PowerCut => "power cut",
         }
     }
 }

@@ -7,11 +7,12 @@
 
 use crate::{
     client::UPLINK_VALUES,
-    deployment::uses_uplink,
+    deployment::{EDGE_SITE, uses_uplink},
     history::{Call, History, Kind, Outcome, Phase, latencies, percentile},
+    member::BROADCAST_INTERVAL,
 };
 use ifrit::Event;
-use std::{ops::Range, time::Duration};
+use std::{collections::BTreeSet, ops::Range, time::Duration};
 
 /// The recovery guarantee of docs/guide/limits.md.
 pub(crate) const RECOVERY: Duration = Duration::from_secs(10);
@@ -46,7 +47,11 @@ pub(crate) fn judge(history: &History) -> Vec<String> {
 
     let earlier = Level::after(&history.phases[0], history);
     for phase in &history.phases {
-        let faults = [shortfall(phase, history), Level::after(phase, history).excess(&earlier)];
+        let faults = [
+            shortfall(phase, history),
+            Level::after(phase, history).excess(&earlier),
+            silence(phase, history),
+        ];
         violations.extend(faults.iter().flatten().map(|it| format!("{}: {it}", phase.kind.name())));
     }
     violations
@@ -55,7 +60,9 @@ pub(crate) fn judge(history: &History) -> Vec<String> {
 /// Returns the time that must pass after a phase, before the next one begins.
 pub(crate) fn calm(kind: Kind) -> Duration {
     match kind {
-        Kind::ScaleOut | Kind::Overload | Kind::UplinkOutage | Kind::Partition => SETTLING + WINDOW,
+        Kind::ScaleOut | Kind::Overload | Kind::UplinkOutage | Kind::Partition | Kind::PowerCut => {
+            SETTLING + WINDOW
+        }
         _ => RECOVERY + WINDOW,
     }
 }
@@ -79,6 +86,7 @@ fn separates(kind: Kind, a: usize, b: usize) -> bool {
     match kind {
         Kind::LossyHost(host) | Kind::Crash(host) => a == host || b == host,
         Kind::UplinkOutage | Kind::Partition => crosses_uplink(a, b),
+        Kind::PowerCut => EDGE_SITE.contains(&a) || EDGE_SITE.contains(&b),
         _ => false,
     }
 }
@@ -107,6 +115,10 @@ fn explains(phase: &Phase, call: &Call, history: &History) -> bool {
         // The shard is lost for good.
         (Outcome::Missed, Kind::Crash(member)) => {
             owner == member && write.period.start < period.end && period.start <= call.period.end
+        }
+
+        (Outcome::Missed, Kind::PowerCut) if write.period.start < period.start => {
+            EDGE_SITE.contains(&owner) && period.start <= call.period.end
         }
 
         // The entry is out of reach, or was written to a substitute for its owner.
@@ -155,12 +167,26 @@ fn shortfall(phase: &Phase, history: &History) -> Option<String> {
             let has_failed = calls.iter().any(|call| call.outcome != Outcome::Succeeded);
             (!has_failed).then(|| "no call has timed out".to_owned())
         }
-        Kind::Crash(_) | Kind::UplinkOutage | Kind::Partition => {
+        Kind::Crash(_) | Kind::UplinkOutage | Kind::Partition | Kind::PowerCut => {
             lacks("a member down", |event| matches!(event, Event::Down { .. }))
         }
         // The day itself waits for the effects of the other phases.
         _ => None,
     }
+}
+
+/// Checks that each member that was serving after a phase has then received a broadcast of every other.
+fn silence(phase: &Phase, history: &History) -> Option<String> {
+    let end = phase.period.end + calm(phase.kind);
+    let window = end - BROADCAST_INTERVAL - Duration::from_secs(2)..end;
+    let delivered = history.broadcasts.iter().filter(|(at, ..)| window.contains(at));
+    let pairs = BTreeSet::from_iter(delivered.map(|(_, to, from)| (history.member(*from), *to)));
+
+    let serving =
+        BTreeSet::from_iter(history.calls_started_in(&window).iter().map(|it| it.gateway));
+    let mut expected = serving.iter().flat_map(|from| serving.iter().map(move |to| (*from, *to)));
+    let (from, to) = expected.find(|pair| pair.0 != pair.1 && !pairs.contains(pair))?;
+    Some(format!("member {to} has afterwards received no broadcast of member {from}"))
 }
 
 /// What the cluster is like under the steady load, in the last [`WINDOW`] before the next phase.

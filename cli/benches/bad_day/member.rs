@@ -4,7 +4,7 @@ use crate::{
     accuser,
     cache::{Cache, Error, NOT_FOUND, SETTLING_TIME},
 };
-use ifrit::{Client, Event, MemberId, error::CallError};
+use ifrit::{Broadcast, Client, Event, MemberId, error::CallError};
 use ifrit_core::params::Params;
 use ifrit_node::{Node, pki::Identity};
 use serde::{Deserialize, Serialize};
@@ -16,6 +16,8 @@ use tokio::{
 
 /// Capacity of the queues to and from a member. It exceeds the number of calls that can be pending.
 pub(crate) const QUEUE: usize = 1 << 16;
+/// Interval between each member's broadcasts, of which the cluster thus sends one a second.
+pub(crate) const BROADCAST_INTERVAL: Duration = Duration::from_secs(12);
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Input {
@@ -44,6 +46,8 @@ pub(crate) enum Output {
     Event(Box<Event>),
     /// The bytes that the protocol has sent in the last second, without calls and headers.
     Sent(u64),
+    /// A broadcast of this author has arrived.
+    Broadcast(MemberId),
     Left(Result<(), String>),
 }
 
@@ -82,6 +86,8 @@ pub(crate) async fn serve(
     tokio::spawn(report_health(cache.me.clone(), output.clone()));
     tokio::spawn(report_events(cache.me.clone(), output.clone()));
     tokio::spawn(report_traffic(cache.me.clone(), output.clone()));
+    tokio::spawn(report_broadcasts(cache.me.clone(), output.clone()));
+    tokio::spawn(broadcast(cache.me.clone()));
 
     let mut attack = None;
     while let Some(input) = inputs.recv().await {
@@ -145,5 +151,21 @@ async fn report_traffic(me: Client, output: impl Fn(Output)) {
         output(Output::Sent(sent - reported));
         reported = sent;
         sleep(Duration::from_secs(1)).await;
+    }
+}
+
+async fn report_broadcasts(me: Client, output: impl Fn(Output)) {
+    let mut broadcasts = me.broadcasts();
+    while let Some(broadcast) = broadcasts.next().await {
+        if let Broadcast::Message { author, .. } = broadcast {
+            output(Output::Broadcast(author));
+        }
+    }
+}
+
+/// Sends as much as a list of invalidated keys would take.
+async fn broadcast(me: Client) {
+    while me.broadcast(vec![7; 256]).await.is_ok() {
+        sleep(BROADCAST_INTERVAL).await;
     }
 }
