@@ -10,11 +10,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Returns the directory of each release's fixtures.
+/// Returns the directory of each release whose interfaces were recorded.
 fn releases() -> Vec<PathBuf> {
     let entries = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures"));
     let paths = entries.unwrap().map(|entry| entry.unwrap().path());
-    let releases = Vec::from_iter(paths.filter(|path| path.is_dir()));
+    let releases = Vec::from_iter(paths.filter(|path| path.join("commands.txt").exists()));
     assert!(!releases.is_empty());
     releases
 }
@@ -109,6 +109,19 @@ fn assert_settings_services_and_api(release: PathBuf) {
             assert_eq!(now, required(&old, operation), "{method} {path}");
         }
     }
+}
+
+#[test]
+fn secret_of_an_open_cluster_still_admits_members() {
+    let (world, first) = (World::new(), Path::new("../tests/fixtures/0.4.0"));
+    let secret = world.path("secret.pem");
+    fs::write(&secret, fixture(first, "open-secret.pem")).unwrap();
+    fs::set_permissions(&secret, PermissionsExt::from_mode(0o600)).unwrap();
+
+    let open = ["--open", secret.to_str().unwrap()];
+    let seed = world.agent("one", &open).started();
+    let other = world.agent("two", &[&open[..], &["--seed-addr", &seed.addr]].concat()).started();
+    other.wait_for_live(&world, 2);
 }
 
 #[test]

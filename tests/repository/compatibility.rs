@@ -2,14 +2,14 @@
 //! wrote. The tests pass the time at which the files were written, so that their certificates never
 //! expire. `tests/fixtures/create` shows their history.
 
-use ifrit_ca::{Ca, CertificateState};
-use ifrit_core::{MemberId, Mono, Now, Wall};
+use ifrit_ca::{Ca, CertificateState, Grant};
+use ifrit_core::{MemberId, Mono, Now, Wall, crypto::Signer};
 use ifrit_driver::store::{Store, load_identity};
 use ifrit_node::{
     Node,
     pki::{Invite, generate_csr, generate_key},
 };
-use ifrit_sim::Scenario;
+use ifrit_sim::{Scenario, trace::Trace};
 use ifrit_tests::{read, root};
 use serde_json::Value;
 use std::{
@@ -107,6 +107,10 @@ fn ca_database_keeps_members_revocations_and_invites() {
         let csr = generate_csr(&generate_key());
         ca.enrol(&invite.secret, &csr, None, "test", written).expect("invite admits a member");
 
+        let named = Grant::default().with_name("web-1");
+        let taken = ca.issue_with(&generate_key().public_key(), &named, written);
+        assert!(taken.is_err_and(|error| error.to_string().contains("web-1")), "the name is kept");
+
         let identity = load_identity(release.copy("member").path()).expect("identity loads");
         let csr = generate_csr(&identity.signer);
         let later = written + Duration::from_hours(200 * 24);
@@ -124,12 +128,28 @@ fn scenario_loads_and_passes() {
 }
 
 #[test]
+fn scenarios_and_traces_open() {
+    for Release { dir, .. } in Release::all() {
+        let scenarios = ifrit_tests::files(dir.join("scenarios").to_str().expect("UTF-8"), "toml");
+        assert!(scenarios.len() > 20);
+        for file in scenarios {
+            Scenario::read(&file, None).unwrap_or_else(|error| panic!("{error}"));
+        }
+    }
+
+    let trace = Trace::read(&read("tests/fixtures/0.4.0/recordings/scenario.ftrace"));
+    assert!(ifrit_sim::report_page(&trace.expect("trace opens")).contains("invariants hold"));
+}
+
+#[test]
 fn wire_examples_are_unchanged() {
     let page = read("docs/internals/wire.md");
     let current = crate::docs::examples(&page);
     let bytes = |lines: &[Vec<&str>]| lines.iter().map(|line| line[0]).collect::<String>();
 
-    for Release { dir, .. } in Release::all() {
+    for Release { dir, .. } in
+        Release::all().into_iter().filter(|it| it.dir.join("wire.txt").exists())
+    {
         let frozen = read(dir.join("wire.txt"));
         let frozen = crate::docs::examples(&frozen);
         assert!(frozen.len() > 50);
