@@ -89,7 +89,8 @@ fn invalid_open_cluster_root_is_reported() {
     for (file, expected) in [
         (closed.join("root.pem"), "is not open: join it with an invite"),
         (world.path("nothing"), "failed to read"),
-        (closed.join("ca.redb"), "not a PEM file"),
+        (closed.join("ca.redb"), "it is not text"),
+        (concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml").into(), "not a PEM file"),
     ] {
         let mut agent = world.agent("node", &["--open", file.to_str().unwrap()]);
         agent.process.expect_failure(2, &[expected]);

@@ -43,6 +43,8 @@ fn paused_reader_keeps_its_link_and_blocks_its_sender() {
         builder.handlers(handlers).start()
     });
 
+    net.run_for(MILLISECOND * 5000);
+
     let send = async {
         let mut stream = members[0].open_stream(members[1].id()).await?;
         for number in 0..12_000 {
@@ -84,6 +86,8 @@ fn stop_behind_a_full_congestion_window_closes_the_link() {
             });
             builder.handlers(handlers).start()
         });
+
+        net.run_for(MILLISECOND * 5000);
 
         let (id, peer) = (members[0].id(), members[1].clone());
         net.run(stop_during_transfer(&members[0], &peer, MILLISECOND * (3000 + 37 * seed as u32)));

@@ -119,7 +119,7 @@ fn missing_corrupt_or_invalid_ca_is_reported() {
 
 #[test]
 fn database_of_another_version_is_refused_and_left_unchanged() {
-    for (format, expected) in [(FORMAT + 1, "a newer version"), (FORMAT - 1, "an older version")] {
+    for format in [FORMAT + 1, FORMAT - 1] {
         let (dir, ca) = temp_ca();
         let write = ca.begin().expect("transaction begins");
         let mut meta = write.open_table(META).expect("table exists");
@@ -136,7 +136,7 @@ fn database_of_another_version_is_refused_and_left_unchanged() {
         for bytes in [closed, crashed] {
             fs::write(&path, &bytes).expect("file is writable");
             let error = Ca::open(dir.path()).expect_err("format is unsupported");
-            assert!(error.to_string().contains(expected), "{error}");
+            assert!(error.to_string().contains(&format!("unsupported format {format}")), "{error}");
             assert!(fs::read(&path).expect("file is readable") == bytes, "the file has changed");
         }
     }

@@ -23,7 +23,8 @@ pub fn decode(bytes: &[u8]) -> io::Result<String> {
     Ok(text.into_owned())
 }
 
-pub(crate) const NOT_TEXT: &str = "its encoding is invalid: save it as UTF-8";
+pub(crate) const NOT_TEXT: &str =
+    "it is not text, or has an unsupported encoding: save it as UTF-8";
 
 /// Reads `source` to its end.
 ///
@@ -48,7 +49,8 @@ impl dyn Host {
     /// # Errors
     /// Fails if it is unreadable, not trusted, larger than [`FILE_MAX`], or not text.
     pub fn read_text(&self, path: &Path) -> io::Result<String> {
-        check_size(self.metadata(path)?.len, FILE_MAX)?;
+        // If the file is unusable, the read says why.
+        check_size(self.metadata(path).map_or(0, |file| file.len), FILE_MAX)?;
         decode(&self.read(path)?)
     }
 }

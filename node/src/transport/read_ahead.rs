@@ -11,6 +11,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 /// Number of unread arrivals on a link after which their data is taken from quinn. The rest of quinn's
 /// limit is left for packets that arrive out of order.
 const ARRIVALS_MAX: usize = 256;
+/// Number of bytes taken at once. quinn grants credit for them before the link can withhold it, so the
+/// peer can exceed the window by this much.
+const PIECE: usize = 16 * 1024;
 /// Maximum number of bytes held of a lane, which covers its sender's queue. Each byte lets the peer
 /// send another, so a paused lane would otherwise fill the link's window, and block the other lanes.
 const LANE_MAX: usize = ifrit_core::internals::LANE_QUEUE_MAX;
@@ -37,32 +40,33 @@ impl ReadAhead {
         self.len
     }
 
-    /// Counts an arrival. Returns `true` if data has been taken from quinn.
-    pub(super) fn on_arrival(&mut self, conn: &mut Connection, id: StreamId) -> bool {
+    /// Counts an arrival. Returns the streams whose data must now be [taken](Self::take).
+    pub(super) fn on_arrival(&mut self, id: StreamId) -> BTreeSet<StreamId> {
         self.arrivals.push(id);
         if self.arrivals.len() < ARRIVALS_MAX {
+            return BTreeSet::new();
+        }
+        self.arrivals.drain(..).collect()
+    }
+
+    /// Takes one piece of a stream's data from quinn. Returns `false` if there is none to take.
+    pub(super) fn take(&mut self, conn: &mut Connection, id: StreamId) -> bool {
+        // The link's window bounds the other streams.
+        let held = self.streams.get(&id).map_or(0, |held| held.bytes.len());
+        if id.dir() == Dir::Uni && held >= LANE_MAX {
             return false;
         }
 
-        for id in BTreeSet::from_iter(self.arrivals.drain(..)) {
-            self.take(conn, id);
-        }
-        true
-    }
-
-    /// Takes a stream's data from quinn.
-    fn take(&mut self, conn: &mut Connection, id: StreamId) {
-        // The link's window bounds the other streams.
-        let max = if id.dir() == Dir::Uni { LANE_MAX } else { usize::MAX };
-        let held = self.streams.get(&id).map_or(0, |held| held.bytes.len());
-
         let mut bytes = Vec::new();
-        let Some(outcome) = read_quinn(conn, id, max - held, &mut bytes) else { return };
-        if !bytes.is_empty() {
-            self.len += bytes.len();
-            self.streams.entry(id).or_default().bytes.extend(bytes);
-        }
+        let Some(outcome) = read_quinn(conn, id, PIECE, &mut bytes) else { return false };
         self.keep_end(id, outcome);
+        if bytes.is_empty() {
+            return false;
+        }
+
+        self.len += bytes.len();
+        self.streams.entry(id).or_default().bytes.extend(bytes);
+        true
     }
 
     /// Makes a later read report `outcome`, if that is the end of the stream.
@@ -74,6 +78,23 @@ impl ReadAhead {
 
     /// Appends up to `max` bytes to `into`. Returns why it has stopped.
     pub(super) fn read(
+        &mut self,
+        conn: &mut Connection,
+        id: StreamId,
+        max: usize,
+        into: &mut Vec<u8>,
+    ) -> Read {
+        let before = into.len();
+        let outcome = self.read_held_first(conn, id, max, into);
+
+        // As in quinn, a reset discards what has not been read.
+        if matches!(outcome, Read::Reset(_)) {
+            into.truncate(before);
+        }
+        outcome
+    }
+
+    fn read_held_first(
         &mut self,
         conn: &mut Connection,
         id: StreamId,

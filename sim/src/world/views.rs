@@ -115,7 +115,11 @@ impl World {
         let running: BTreeSet<_> = self.running().into_iter().collect();
         let mut text = String::new();
         for node in self.correct() {
-            let view = self.member(node).view();
+            let Some(view) = self.running_member(node).map(Protocol::view) else {
+                writeln!(text, "{node:4} is still starting")
+                    .expect("writing to a String cannot fail");
+                continue;
+            };
             let live = self.live_view(node);
             let missing: Vec<_> = running.difference(&live).collect();
             let extra: Vec<_> = live.difference(&running).collect();
