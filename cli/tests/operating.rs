@@ -24,6 +24,7 @@ const PAGES: &[&str] = &[
     "../docs/agent/deployment.md",
     "../docs/agent/production.md",
     "../docs/guide/ca.md",
+    "../docs/guide/networks.md",
     "../docs/guide/troubleshooting.md",
     "../docs/agent/services.md",
     "deploy/discovery/dnsmasq.conf",

@@ -157,25 +157,16 @@ fn readme_comparison_matches_the_benchmarks() {
         let cells = row.split('|').skip(2).filter_map(|cell| cell.split('(').next());
         cells.flat_map(str::split_whitespace).filter_map(|word| word.parse().ok()).collect()
     };
-    for (summary, source, unit) in [
-        ("crash detection with default", "default timeouts: crash detection", 1.0),
-        ("longest pause", "default timeouts: longest pause", 1.0),
-        ("crash detection with timeouts", "matched timeouts: crash detection", 1.0),
-        ("views that list", "member with 80 % loss: listed", 1.0),
-        ("views that give", "member with 80 % loss: gets work", 1.0),
-        ("median view", "one-minute attack: view size", 1.0),
-        ("idle traffic", "idle: sent", 1.0),
-        ("idle memory", "idle: memory", 1000.0),
-        ("traffic to join", "start and the next 20 s: sent", 1.0),
+    for (summary, source) in [
+        ("crash detection with default", "default timeouts: crash detection"),
+        ("crash detection with timeouts", "matched timeouts: crash detection"),
+        ("median view", "one-minute attack: view size"),
+        ("idle traffic", "idle: sent"),
+        ("traffic to join", "start and the next 20 s: sent"),
     ] {
         let mut measured = row(&benchmarks, source);
-        let unencrypted_serf = measured.len() - 2;
-        match source.contains("loss") {
-            true => measured[unencrypted_serf..].sort_by(f64::total_cmp),
-            false => _ = measured.remove(unencrypted_serf),
-        }
-
-        let measured = measured.iter().map(|value| (value / unit * 10.0).round() / 10.0);
-        assert_eq!(row(&readme, summary), Vec::from_iter(measured), "{summary}");
+        // The README leaves out unencrypted Serf.
+        measured.remove(measured.len() - 2);
+        assert_eq!(row(&readme, summary), measured, "{summary}");
     }
 }

@@ -8,7 +8,7 @@ use ifrit_sim::app::{CaSetup, Simulation};
 use std::time::Duration;
 
 const EPISODES: usize = 2;
-/// The time within which the first member is ready after a full stop (docs/agent/deployment.md,
+/// The time within which the first member is ready after a full stop (docs/guide/networks.md,
 /// "Readiness").
 const READY_BOUND: Duration = Duration::from_secs(22);
 /// The bound of the recovery guarantee.
