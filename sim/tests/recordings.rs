@@ -96,6 +96,17 @@ fn crash_loop_and_power_failure_keep_the_incident() {
 }
 
 #[test]
+fn file_of_zeros_stops_neither_a_start_nor_a_replay() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("m.rec"), [0; 4096]).unwrap();
+    fs::write(dir.path().join("other.rec"), []).unwrap();
+
+    let (mut net, members) = cluster(dir.path(), Limits::default().record_bytes);
+    net.run(members[0].stop()).unwrap();
+    assert!(succeeds_in(&dir, "replay m.rec m.rec.1 other.rec --timeline").contains("is up"));
+}
+
+#[test]
 fn recording_of_an_earlier_version_shows_its_crash_and_where_the_replay_differs() {
     let dir = tempfile::tempdir().unwrap();
     fs::copy(OLD_RECORDING, dir.path().join("old.rec")).unwrap();

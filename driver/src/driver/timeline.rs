@@ -276,7 +276,8 @@ fn write(chunks: &Receiver<Chunk>, older: &Path, current: &Path) {
         };
 
         let append = || {
-            if begins_file && current.exists() {
+            // While writes fail, the current file stays short, and must not replace a full one.
+            if begins_file && own_len(current)? > own_len(older)? / 2 {
                 fs::rename(current, older)?;
             }
             let mut file = match open.take().filter(|_| !begins_file) {

@@ -236,9 +236,12 @@ fn trace_len(path: &Path) -> io::Result<Option<u64>> {
         _ => return Ok(None),
     };
 
+    // A power failure can leave zeros. Other files, such as disk images, may begin with fewer.
     let mut start = Vec::new();
-    File::open(path)?.take(MAGIC.len() as u64).read_to_end(&mut start)?;
-    if MAGIC.starts_with(&start) { Ok(Some(len)) } else { Err(io::ErrorKind::AlreadyExists.into()) }
+    File::open(path)?.take(64 * 1024).read_to_end(&mut start)?;
+    let is_own = start.iter().zip(MAGIC).all(|(byte, expected)| *byte == expected)
+        || start.iter().all(|byte| *byte == 0);
+    if is_own { Ok(Some(len)) } else { Err(io::ErrorKind::AlreadyExists.into()) }
 }
 
 /// A file that accepts a limited number of bytes.

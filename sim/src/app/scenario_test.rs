@@ -164,8 +164,13 @@ fn first_failure(check: &Check, world: World) -> Option<String> {
 
     let mut net = Simulation::around(world);
     let ended = net.run_until(pin!(AssertUnwindSafe(check(members)).catch_unwind()), until);
-    let is_stuck = ended.is_none().then(|| format!("did not complete within {WAIT_MAX:?}"));
-    net.world.take_panics().into_iter().next().or(is_stuck)
+    // The panic's message comes from a hook, which the test may have replaced.
+    let failure = match ended {
+        Some(Ok(())) => None,
+        Some(Err(_)) => Some("panicked".to_owned()),
+        None => Some(format!("did not complete within {WAIT_MAX:?}")),
+    };
+    net.world.take_panics().into_iter().next().or(failure)
 }
 
 impl fmt::Debug for ScenarioTest {

@@ -16,6 +16,7 @@ const WINDOW: usize = 10;
 pub(super) struct ShortQueues {
     /// Whether some queue exceeded the limit, for each of the last seconds.
     samples: VecDeque<bool>,
+    has_measured: bool,
     has_reported: bool,
 }
 
@@ -26,6 +27,10 @@ impl Invariant for ShortQueues {
 
     fn is_relevant(&self, snapshot: &WorldSnapshot<'_>) -> bool {
         snapshot.world.net.limited_links(snapshot.world.len()).next().is_some()
+    }
+
+    fn lacked(&self, _: &WorldSnapshot<'_>) -> Option<&'static str> {
+        (!self.has_measured).then_some("ten seconds in which no fault is still settling")
     }
 
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
@@ -40,6 +45,7 @@ impl Invariant for ShortQueues {
 
         self.samples.push_front(delay > limit);
         self.samples.truncate(WINDOW);
+        self.has_measured |= self.samples.len() == WINDOW;
 
         let long = self.samples.iter().filter(|is_long| **is_long).count();
         if long > WINDOW * 3 / 4 && !std::mem::replace(&mut self.has_reported, true) {

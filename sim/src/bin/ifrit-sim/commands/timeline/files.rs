@@ -28,7 +28,12 @@ pub(super) struct StoredRun {
 
 /// Returns `true` if a file was written by a member, rather than by the simulator.
 pub(in crate::commands) fn is_recording(bytes: &[u8]) -> bool {
-    bytes.starts_with(&recorder::MAGIC) || bytes.starts_with(timeline::MAGIC)
+    bytes.starts_with(&recorder::MAGIC) || bytes.starts_with(timeline::MAGIC) || is_blank(bytes)
+}
+
+/// Returns `true` if a failed start or a power failure has left nothing of a file's beginning.
+fn is_blank(bytes: &[u8]) -> bool {
+    bytes.iter().take(recorder::MAGIC.len()).all(|byte| *byte == 0)
 }
 
 /// Returns the runs in these files: one for a file of inputs, and all for a timeline.
@@ -43,13 +48,18 @@ pub(in crate::commands) fn recordings(
     let mut without = Vec::new();
 
     for (file, bytes) in files.iter().zip(contents) {
-        let is_timeline = bytes.starts_with(timeline::MAGIC);
+        let is_timeline = bytes.starts_with(timeline::MAGIC)
+            || is_blank(&bytes) && !stored_runs(&bytes).is_empty();
         let mut runs = stored_runs(&timeline_of(file, is_timeline.then_some(&bytes))?);
 
         // Inputs in a format that this version cannot read do not say which run they are.
         let started = recorder::started(&bytes);
         if is_timeline && runs.is_empty() {
             return Err(about(file, "the timeline is empty"));
+        }
+        if is_blank(&bytes) && runs.is_empty() {
+            eprintln!("warning: {}", about(file, "nothing was recorded in this file"));
+            continue;
         }
         if started.is_none() && !runs.is_empty() {
             without.extend(runs.into_iter().map(|run| Recording {
@@ -70,7 +80,7 @@ pub(in crate::commands) fn recordings(
             with_inputs.push(recording);
         }
     }
-    Ok(with_inputs)
+    if with_inputs.is_empty() { Err("nothing was recorded".into()) } else { Ok(with_inputs) }
 }
 
 /// Returns the timeline that `file` belongs to. `own` is its content, if it is itself a timeline.
