@@ -462,7 +462,7 @@ fn stalled_uploads_share_one_budget_and_delay_no_small_request() {
     };
 
     let stalled = Vec::from_iter((0..100).map_while(|_| upload().ok()));
-    assert_eq!(stalled.len(), 64);
+    assert_eq!(stalled.len(), 32);
     agent.api("PUT agent/services/web", r#"{"port":80}"#).expect(200);
 
     drop(stalled);

@@ -14,10 +14,6 @@ fn crate_dir() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-fn guide() -> String {
-    document("agent/deployment.md")
-}
-
 /// The guides and deployment files that name commands, variables or metrics.
 const PAGES: &[&str] = &[
     "../docs/agent/migrating.md",
@@ -173,7 +169,7 @@ fn every_documented_variable_and_metric_exists() {
 
 #[test]
 fn sizing_table_matches_plan_output() {
-    let (world, guide) = (World::new(), guide());
+    let (world, guide) = (World::new(), document("guide/networks.md"));
     let rows: Vec<Vec<&str>> = guide
         .lines()
         .filter(|line| line.contains("| lan |") || line.contains("| wan |"))

@@ -47,6 +47,16 @@ fn secret_of_an_open_cluster_is_text_of_limited_size() {
     drop(world.agent("node", &["--open", &path(&world, secret)]).started());
 
     fs::write(world.path("latin"), b"caf\xe9").unwrap();
+    fs::write(world.path("empty"), "\n").unwrap();
+    let join = [
+        "agent",
+        "--dir",
+        &path(&world, "other"),
+        "--join",
+        &format!("@{}", path(&world, "empty")),
+    ];
+    world.run(&join).expect_code(2).expect_stderr(&["is empty"]);
+
     for (file, cause) in [(&*path(&world, "latin"), "save it as UTF-8"), ("/dev/zero", "exceeds")] {
         let dir = path(&world, "other");
         for args in [["--open", file], ["--config", file], ["--join", &format!("@{file}")]] {
@@ -65,9 +75,14 @@ fn check_reads_the_key_files_that_the_rules_name() {
     let check = || world.run(&["ca", "serve", "--dir", &ca.dir, "--trust", &trust, "--check"]);
 
     check().expect_code(2).expect_stderr(&["keys.json", "No such file"]);
-    fs::write(world.path("keys.json"), "<html>404</html>").unwrap();
-    check().expect_code(2).expect_stderr(&["keys.json", "not a JWK set"]);
-    fs::write(world.path("keys.json"), utf16(r#"{"keys":[]}"#)).unwrap();
+    for (text, cause) in
+        [("<html>404</html>", "expected value"), (r#"{"keys":[]}"#, "at least one key")]
+    {
+        fs::write(world.path("keys.json"), text).unwrap();
+        check().expect_code(2).expect_stderr(&["keys.json", "not a JWK set", cause]);
+    }
+    fs::write(world.path("keys.json"), utf16(r#"{"keys":[{"kty":"RSA","n":"AQAB","e":"AQAB"}]}"#))
+        .unwrap();
     check().expect_code(0);
 }
 

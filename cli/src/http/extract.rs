@@ -21,9 +21,9 @@ use tokio::{
 const BODY_MAX: usize = REQUEST_MAX;
 /// Timeout for receiving a request body, and for getting room for it.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum total size of the large bodies in memory, across all listeners. It is a quarter of the
+/// Maximum total size of the large bodies in memory, across all listeners. It is an eighth of the
 /// memory that the manifests give a pod.
-const BODIES_MAX: usize = 64 * BODY_MAX;
+const BODIES_MAX: usize = 32 * BODY_MAX;
 /// Size up to which a body does not count, so that stalled uploads cannot delay a registration. The
 /// limit on connections bounds these.
 const SMALL_BODY_MAX: usize = 16 * 1024;
@@ -67,6 +67,12 @@ impl<S: Sync> FromRequest<S> for Payload {
                 deadline = Instant::now() + BODY_TIMEOUT;
             }
             upload.bytes.extend_from_slice(&data);
+        }
+
+        // A chunked body may have been shorter than its reservation.
+        if let Some(permit) = &mut upload.permit {
+            upload.bytes.shrink_to_fit();
+            drop(permit.split(size - upload.bytes.len()));
         }
         Ok(Self(Bytes::from_owner(upload)))
     }

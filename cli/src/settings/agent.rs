@@ -483,6 +483,11 @@ impl AgentSettings {
         };
 
         self.join = match host::system().read_text(file.as_ref()) {
+            Ok(invite) if invite.trim().is_empty() && !is_enrolled => {
+                return Err(bad_input(format!(
+                    "{file} is empty: write an invite from `ifrit ca invite` to it"
+                )));
+            }
             Ok(invite) => Some(Secret(invite)),
             // An enrolled agent does not need the invite, so the user may have deleted the file.
             Err(error) if is_enrolled => {

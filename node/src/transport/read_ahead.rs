@@ -14,8 +14,9 @@ const ARRIVALS_MAX: usize = 256;
 /// Number of bytes taken at once. quinn grants credit for them before the link can withhold it, so the
 /// peer can exceed the window by this much.
 const PIECE: usize = 16 * 1024;
-/// Maximum number of bytes held of a lane, which covers its sender's queue. Each byte lets the peer
-/// send another, so a paused lane would otherwise fill the link's window, and block the other lanes.
+/// Maximum number of bytes held of a lane. Each byte lets the peer send another, so a paused lane would
+/// otherwise fill the link's window, and block the other lanes. Messages, whose reader may pause for
+/// good, have a window of half this size. The core pauses its own lanes only briefly.
 const LANE_MAX: usize = ifrit_core::internals::LANE_QUEUE_MAX;
 
 #[derive(Debug, Default)]

@@ -184,9 +184,17 @@ impl Issuers {
         for (issuer, file) in &self.file.keys {
             let keys =
                 read(file).map_err(|error| bad_input(format!("failed to read {error:#}")))?;
-            Trust::default().set_keys(issuer, keys.as_bytes()).map_err(|error| {
-                bad_input(format!("{} is not a JWK set (line {})", file.display(), error.line()))
-            })?;
+            let invalid =
+                |cause: &str| bad_input(format!("{} is not a JWK set: {cause}", file.display()));
+
+            // Only errors of syntax are shown, because the others quote a file that may be a secret.
+            let json: Value =
+                serde_json::from_str(&keys).map_err(|error| invalid(&error.to_string()))?;
+            if json["keys"][0].is_null()
+                || Trust::default().set_keys(issuer, keys.as_bytes()).is_err()
+            {
+                return Err(invalid(r#"expected {"keys": […]}, with at least one key"#));
+            }
         }
         Ok(())
     }
