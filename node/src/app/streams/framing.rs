@@ -64,9 +64,10 @@ pub(crate) struct Framing {
 
 #[derive(Debug)]
 struct Outgoing {
-    prefix: Bytes,
-    body: Bytes,
-    /// Number of bytes written, including the prefix.
+    /// The prefix, followed by the body if that is small.
+    head: Bytes,
+    rest: Bytes,
+    /// Number of bytes written, including the head.
     written: usize,
 }
 
@@ -92,8 +93,15 @@ impl Framing {
         if body.len() > STREAM_MESSAGE_MAX {
             return Err(StreamError::TooLarge { limit: STREAM_MESSAGE_MAX });
         }
-        let prefix = Bytes::copy_from_slice(&(body.len() as u32).to_be_bytes());
-        self.insert_outgoing(id, Outgoing { prefix, body, written: 0 })
+        let prefix = (body.len() as u32).to_be_bytes();
+
+        // For each packet, quinn searches all unacknowledged writes. A small copy costs less.
+        let (head, rest) = if PREFIX + body.len() <= SMALL_MAX {
+            ([&prefix[..], &body].concat().into(), Bytes::new())
+        } else {
+            (Bytes::copy_from_slice(&prefix), body)
+        };
+        self.insert_outgoing(id, Outgoing { head, rest, written: 0 })
     }
 
     #[cfg(any(test, feature = "testing"))]
@@ -102,7 +110,7 @@ impl Framing {
         id: StreamId,
         body: Bytes,
     ) -> Result<(), StreamError> {
-        self.insert_outgoing(id, Outgoing { prefix: Bytes::new(), body, written: PREFIX })
+        self.insert_outgoing(id, Outgoing { head: Bytes::new(), rest: body, written: 0 })
     }
 
     fn insert_outgoing(&mut self, id: StreamId, message: Outgoing) -> Result<(), StreamError> {
@@ -132,9 +140,9 @@ impl Framing {
         }
 
         let result = loop {
-            let (part, from) = match message.written.checked_sub(PREFIX) {
-                Some(written) => (&message.body, written),
-                None => (&message.prefix, message.written),
+            let (part, from) = match message.written.checked_sub(message.head.len()) {
+                Some(written) => (&message.rest, written),
+                None => (&message.head, message.written),
             };
             let written = match streams.write(id, part, from, io) {
                 Ok(written) => written,
@@ -145,7 +153,7 @@ impl Framing {
             if from + written < part.len() {
                 return Ok(Sent::Pending);
             }
-            if message.written == PREFIX + message.body.len() {
+            if message.written == message.head.len() + message.rest.len() {
                 break Ok(Sent::Complete);
             }
         };
