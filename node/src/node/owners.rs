@@ -56,7 +56,7 @@ impl<I: Iterator<Item = (MemberId, bool)>> Candidates<I> {
 
     /// Returns the member with the highest rank for `key`.
     pub fn owner(self, key: &[u8]) -> Option<MemberId> {
-        self.ranks(hash(key)).max().map(|(.., id)| id)
+        self.owners(key, 1).pop()
     }
 
     /// Returns `true` if the member `id` is a candidate, and has the highest rank for `key`. This stops
