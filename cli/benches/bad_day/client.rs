@@ -12,16 +12,22 @@ use ifrit_core::{Rng, RngSeed};
 use std::{collections::BTreeSet, time::Duration};
 
 const VALUE_BYTES: usize = 4096;
-/// Values per second that the edge site's uplink could carry without any overhead.
-pub(crate) const UPLINK_VALUES: u32 = EDGE_UPLINK.rate as u32 / VALUE_BYTES as u32;
-/// Calls per second that fill the uplink. Gateway and owner are random, and the value leaves the
-/// edge site if only its sender is there.
-pub(crate) const CAPACITY: u32 =
-    UPLINK_VALUES * (MEMBERS * MEMBERS) as u32 / (SITE * (MEMBERS - SITE)) as u32;
 
-/// The steady load takes a seventh of the uplink.
-const WRITES_PER_SECOND: u32 = CAPACITY / 27;
-pub(crate) const READS_PER_SECOND: u32 = CAPACITY / 9;
+/// Returns the values per second that the edge site's uplink could carry without any overhead.
+pub(crate) fn uplink_values() -> u32 {
+    EDGE_UPLINK.rate as u32 / VALUE_BYTES as u32
+}
+
+/// Returns the calls per second that fill the uplink. Gateway and owner are random, and the value
+/// leaves the edge site if only its sender is there.
+pub(crate) fn capacity() -> u32 {
+    uplink_values() * (MEMBERS * MEMBERS) as u32 / (SITE * (MEMBERS - SITE)) as u32
+}
+
+/// Returns the reads per second of the steady load. With the writes, it takes a seventh of the uplink.
+pub(crate) fn steady_reads() -> u32 {
+    capacity() / 9
+}
 
 pub(crate) struct Client<D> {
     pub(crate) deployment: D,
@@ -63,7 +69,7 @@ impl<D: Deployment> Client<D> {
 
     /// Offers the steady writes, and this many reads per second.
     pub(crate) fn set_load(&mut self, reads_per_second: u32) {
-        self.writes = Pace::new(WRITES_PER_SECOND, self.now());
+        self.writes = Pace::new(capacity() / 27, self.now());
         self.reads = Pace::new(reads_per_second, self.now());
     }
 

@@ -2,7 +2,7 @@
 
 use crate::{
     cache::SETTLING_TIME,
-    client::{CAPACITY, Client, READS_PER_SECOND},
+    client::{Client, capacity, steady_reads},
     deployment::{Barrier, CERTIFICATE_LIFETIME, Deployment, EDGE_SITE, MEMBERS},
     history::{History, Kind, Phase},
     judge::{RECOVERY, SELF_DRAIN, calm},
@@ -84,7 +84,7 @@ impl<D: Deployment> Day<D> {
             self.expect("a founder serves", START_TIMEOUT, |client| client.is_serving(member));
         }
 
-        self.client.set_load(READS_PER_SECOND);
+        self.client.set_load(steady_reads());
         self.client.run_for(RECOVERY);
     }
 
@@ -139,9 +139,9 @@ impl<D: Deployment> Day<D> {
     }
 
     fn overload(&mut self) {
-        self.client.set_load(2 * CAPACITY);
+        self.client.set_load(2 * capacity());
         self.client.run_for(Duration::from_secs(60));
-        self.client.set_load(READS_PER_SECOND);
+        self.client.set_load(steady_reads());
     }
 
     fn liar(&mut self) {
@@ -181,9 +181,9 @@ impl<D: Deployment> Day<D> {
 
     fn read_back(&mut self) {
         self.client.read_back();
-        self.client.set_load(CAPACITY / 2);
+        self.client.set_load(capacity() / 2);
         self.client.run_until(Duration::from_secs(3600), Client::has_read_back);
-        self.client.set_load(READS_PER_SECOND);
+        self.client.set_load(steady_reads());
     }
 
     fn stop(mut self) -> History {

@@ -2,7 +2,7 @@
 
 use crate::member::{Input, Output};
 use ifrit_sim::app::Capacity;
-use std::{ops::Range, time::Duration};
+use std::{env, ops::Range, sync::LazyLock, time::Duration};
 
 pub(crate) const MEMBERS: usize = 12;
 /// Members per site.
@@ -14,8 +14,11 @@ pub(crate) const EDGE_SITE: Range<usize> = 2 * SITE..MEMBERS;
 pub(crate) const BACKBONE: Path = Path { round_trip: Duration::from_millis(40), loss: 0.0 };
 /// The path between the edge site and any other.
 pub(crate) const EDGE_PATH: Path = Path { round_trip: Duration::from_millis(100), loss: 0.005 };
-/// The least that the preset `lan` needs for this site: 512 kbit/s. No other link is limited.
-pub(crate) const EDGE_UPLINK: Capacity = Capacity { rate: 64_000, queue: Duration::from_secs(2) };
+/// The environment variable `UPLINK` sets the rate in kbit/s. No other link is limited.
+pub(crate) static EDGE_UPLINK: LazyLock<Capacity> = LazyLock::new(|| {
+    let kbit: u64 = env::var("UPLINK").map_or(2000, |it| it.parse().expect("UPLINK is a number"));
+    Capacity { rate: kbit * 1000 / 8, queue: Duration::from_secs(2) }
+});
 
 /// Members renew their certificates every 60 to 80 s.
 pub(crate) const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(120);

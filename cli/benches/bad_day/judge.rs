@@ -6,7 +6,7 @@
 //! after the scale-out.
 
 use crate::{
-    client::UPLINK_VALUES,
+    client::uplink_values,
     deployment::{EDGE_SITE, uses_uplink},
     history::{Call, History, Kind, Outcome, Phase, latencies, percentile},
     member::BROADCAST_INTERVAL,
@@ -155,7 +155,7 @@ fn shortfall(phase: &Phase, history: &History) -> Option<String> {
             let inbound = Rates::at_end_of(phase, history, |from, to| uses_uplink(to, from));
 
             // The inbound values need the uplink only for small requests and acknowledgements.
-            let is_graceful = outbound.succeeded >= UPLINK_VALUES * 3 / 4
+            let is_graceful = outbound.succeeded >= uplink_values() * 3 / 4
                 && outbound.shed > outbound.failed
                 && inbound.succeeded > inbound.shed + inbound.failed;
             (!is_graceful)

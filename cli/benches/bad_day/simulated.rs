@@ -47,7 +47,7 @@ impl Simulated {
         {
             net.impair_paths(near, far, path.round_trip / 2, path.loss);
         }
-        net.add_site(&edge, Some(EDGE_UPLINK), None);
+        net.add_site(&edge, Some(*EDGE_UPLINK), None);
 
         let (output, outputs) = channel(QUEUE);
         Self { net, inputs: BTreeMap::new(), output, outputs }

@@ -2,7 +2,7 @@
 //! the calm after it.
 
 use crate::{
-    client::UPLINK_VALUES,
+    client::uplink_values,
     deployment::uses_uplink,
     history::{Call, History, Kind, Outcome, Phase, latencies, percentile},
     judge::{LASTING_OVERLOAD, Level, Rates, calm},
@@ -25,7 +25,8 @@ pub(crate) fn print(history: &History) {
         let Rates { succeeded, shed, failed } = Rates::at_end_of(phase, history, uses_uplink);
         println!(
             "calls per second through the uplink in the last {LASTING_OVERLOAD:?} of the overload: \
-             {succeeded} of {UPLINK_VALUES} possible succeed, {shed} are shed, and {failed} fail"
+             {succeeded} of {} possible succeed, {shed} are shed, and {failed} fail",
+            uplink_values()
         );
     }
 
