@@ -7,7 +7,7 @@ use ifrit_driver::{
     discovery::{Health, ServiceDefinition},
 };
 use ifrit_sim::{
-    Setup, Stack, World,
+    Setup, World,
     app::{ScenarioTest, Simulation},
 };
 use std::time::Duration;
@@ -87,9 +87,7 @@ pub(crate) fn calls(count: usize) -> Result<Costs> {
 }
 
 pub(crate) fn scenarios(count: usize) -> Result<Costs> {
-    let idle = |stack| {
-        let mut setup = Setup::new(count, 1);
-        setup.stack = stack;
+    let idle = |setup| {
         let mut world = World::converged(setup);
         world.run_for(20 * SECOND);
         each(60, |_| world.run_for(SECOND)) / count as f64
@@ -107,8 +105,8 @@ pub(crate) fn scenarios(count: usize) -> Result<Costs> {
     let run = run.ok_or("the scenario has failed")?;
 
     Ok(vec![
-        ("an idle second of the core, per member", idle(Stack::Core)),
-        ("an idle second of `Node`, per member", idle(Stack::Node)),
+        ("an idle second of the core, per member", idle(Setup::new(count, 1))),
+        ("an idle second of `Node`, per member", idle(Setup::new(count, 1).quic())),
         ("`ScenarioTest` with a crash, per member", crash / count as f64),
         ("its page, per member", each(1, |_| run.write_page(&file).unwrap()) / count as f64),
     ])

@@ -189,7 +189,7 @@ impl Contender for Grpc {
     }
 
     async fn send(&self, total: usize, size: usize) -> Result<()> {
-        let messages = (0..total / size).map(|_| Bytes::from(vec![7; size]));
+        let messages = (0..total / size).map(move |_| Bytes::from(vec![7; size]));
         let got =
             self.0.clone().send(Request::new(tokio_stream::iter(messages))).await?.into_inner();
         anyhow::ensure!(got[..] == (total as u64).to_be_bytes(), "byte count mismatch");
