@@ -328,21 +328,21 @@ impl HttpApi {
         addr: Option<&Contact>,
         contacts: &mut Contacts,
     ) -> Result<(), Refusal> {
-        self.presence().on_joining(id, addr, now.mono);
+        let mut presence = self.presence();
+        presence.on_joining(id, addr, now.mono);
+
+        let mut stopped = None;
+        if contacts.others.is_some_and(|others| others > 0) && presence.is_survey_due(now.mono) {
+            let running = self.ca.running(&id, |it| presence.rules_out_survey(it, now.mono))?;
+            stopped = presence.survey(&running, now.mono).map(|survey| (survey, running));
+        }
 
         // Probes can take seconds, so the lock is released while they run.
-        let mut stopped = None;
-        let is_running = |other: &MemberId| matches!(self.ca.is_in_use(other, now.wall), Ok(true));
-        if contacts.others.is_some_and(|others| others > 0)
-            && self.presence().may_survey(is_running, now.mono)
+        drop(presence);
+        if let Some((survey, _)) = &stopped
+            && !self.is_unanswered(survey)?
         {
-            let running = self.ca.running(&id)?;
-            let survey = self.presence().survey(&running, now.mono);
-            if let Some(survey) = survey
-                && self.is_unanswered(&survey)?
-            {
-                stopped = Some((survey, running));
-            }
+            stopped = None;
         }
 
         // The lock ensures that only one member is told to start.

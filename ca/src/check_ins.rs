@@ -97,9 +97,13 @@ impl Ca {
         })
     }
 
-    /// Returns the members other than `me` that have neither left nor missed their deadline. Reads
-    /// all check-ins.
-    pub(super) fn running(&self, me: &MemberId) -> Result<Vec<(MemberId, Contact)>, CaError> {
+    /// Returns the members other than `me` that have neither left nor missed their deadline, up to
+    /// the first one that `is_last`.
+    pub(super) fn running(
+        &self,
+        me: &MemberId,
+        is_last: impl Fn(&MemberId) -> bool,
+    ) -> Result<Vec<(MemberId, Contact)>, CaError> {
         let mut running = Vec::new();
         for entry in self.read()?.open_table(CHECK_INS)?.iter()? {
             let (id, row) = entry?;
@@ -108,6 +112,9 @@ impl Ca {
                 && !check_in.has_left()
             {
                 running.push((id, check_in.addr));
+                if is_last(&id) {
+                    break;
+                }
             }
         }
         Ok(running)

@@ -575,7 +575,7 @@ impl Ca {
         let skew = self.root().params.max_clock_skew();
         let superseded = last_issued(write, key)?;
         write.open_table(ISSUED)?.insert(serial, &row.encode()[..])?;
-        index::update(write)?;
+        index::add_certificates(write)?;
         let old_serial =
             write.open_table(BY_KEY)?.insert(&key.0[..], serial)?.map(|old| old.value());
 

@@ -99,21 +99,22 @@ impl Presence {
         (member.state == State::Joined).then_some(&member.addr)
     }
 
-    /// Returns `false` if no survey can begin, whichever other members are running. `is_running` is
-    /// asked about at most one.
-    pub(super) fn may_survey(&self, is_running: impl FnOnce(&MemberId) -> bool, now: Mono) -> bool {
-        let joined = self.latest.filter(|_| self.latest().is_some());
+    pub(super) fn is_survey_due(&self, now: Mono) -> bool {
         self.next_survey <= now
-            && (self.silent_from <= now || !joined.as_ref().is_some_and(is_running))
+    }
+
+    /// Returns `true` if no survey can begin while this member counts as running.
+    pub(super) fn rules_out_survey(&self, id: &MemberId, now: Mono) -> bool {
+        let is_joining = self.members.get(id).is_some_and(|it| it.state == State::Joining);
+        now < self.silent_from && !is_joining
     }
 
     /// Begins a survey of the members that count as `running`, if its failure would show that the
     /// cluster has stopped.
     pub(super) fn survey(&mut self, running: &[(MemberId, Contact)], now: Mono) -> Option<Survey> {
         let state = |id| self.members.get(id).map(|member| member.state);
-        let is_silent = self.silent_from <= now;
-        let are_all_joining = running.iter().all(|(id, _)| state(id) == Some(State::Joining));
-        if now < self.next_survey || !(is_silent || are_all_joining) {
+        if !self.is_survey_due(now) || running.iter().any(|(id, _)| self.rules_out_survey(id, now))
+        {
             return None;
         }
         self.next_survey = now + SURVEY_INTERVAL;

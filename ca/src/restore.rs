@@ -15,6 +15,7 @@ use super::{
     database::{Ca, META},
     decisions,
     error::{CaError, Reason},
+    index,
 };
 use ifrit_core::Wall;
 use ifrit_driver::host::Host;
@@ -77,6 +78,7 @@ impl Ca {
         if is_restored {
             decisions::forget(&write)?;
         }
+        index::complete(&write)?;
         write.commit()?;
 
         // A stale marker is harmless, because its number is not above the database's.

@@ -508,16 +508,16 @@ fn entries_to_sign(
 ) -> Result<Vec<RevocationEntry>, CaError> {
     let full: Vec<_> = set.lists().filter(|list| list.entries().len() == REVOKED_MAX).collect();
 
-    let mut entries = Vec::new();
-    for entry in write.open_table(REVOKED)?.iter()? {
-        let (id, row) = entry?;
-        let id =
-            MemberId(id.value().try_into().map_err(|_| CaError::damaged(RevocationRecord::NAME))?);
+    // Keep an entry until it has ended for every member. A member's clock may be behind by the max
+    // clock skew, and the member accepts a certificate for one more skew after its expiry.
+    let from = Wall::from_unix(now.since(Wall::UNIX_EPOCH + skew * 2));
+
+    let (revoked, mut entries) = (write.open_table(REVOKED)?, Vec::new());
+    for id in index::revoked_until(write, from)? {
+        let Some(row) = revoked.get(&id.0[..])? else { continue };
         let until = Wall::from_unix_millis(RevocationRecord::decode(row.value())?.until_ms);
 
-        // Keep the entry until it has ended for every member. A member's clock may be behind by the
-        // max clock skew, and the member accepts a certificate for one more skew after its expiry.
-        if until + skew * 2 >= now && full.iter().all(|list| list.until(&id) < Some(until)) {
+        if until >= from && full.iter().all(|list| list.until(&id) < Some(until)) {
             entries.push(RevocationEntry { id, until });
         }
     }
@@ -556,6 +556,7 @@ pub(super) fn insert(
     row: &RevocationRecord,
 ) -> Result<(), CaError> {
     write.open_table(REVOKED)?.insert(&id.0[..], &row.encode()[..])?;
+    index::add_revocation(write, &id.0, row)?;
     write.open_table(REVOKED_TAGS)?.insert(&id.0[16..], ())?;
     write.open_table(CHECK_INS)?.remove(&id.0[..])?;
     Ok(())
