@@ -155,8 +155,8 @@ impl EventLoop {
         self.socket
             .set_read_timeout(timeout.map(|timeout| timeout.max(Duration::from_micros(1))))?;
 
-        // Members send at most 1,200 bytes. `local` matters only on a socket with several
-        // addresses, and `ecn` only improves congestion control.
+        // By default, packets have at most 1,472 bytes. `local` matters only on a socket with
+        // several addresses, and `ecn` only improves congestion control.
         let mut buffer = [0; 2048];
         let input = match self.socket.recv_from(&mut buffer) {
             Ok((len, from)) => {

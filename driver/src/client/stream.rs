@@ -148,10 +148,10 @@ impl StreamSender {
         self.half.peer()
     }
 
-    /// Sends a message of at most [`STREAM_MESSAGE_MAX`] bytes. Waits while the transport has yet
-    /// to accept 64 KiB of earlier ones, so a slow reader applies back-pressure. As with TCP, `Ok`
-    /// means that the message is queued: only [`StreamSender::finish`] confirms that the peer has
-    /// received it.
+    /// Sends a message of at most [`STREAM_MESSAGE_MAX`] bytes. Messages go to the transport in
+    /// batches of up to 64 KiB. This method waits while a full batch is pending, so a slow reader
+    /// applies back-pressure. As with TCP, `Ok` means that the message is queued: only
+    /// [`StreamSender::finish`] confirms that the peer has received it.
     ///
     /// # Errors
     /// After [`StreamError::TooLarge`], nothing was sent and the stream remains usable. Any other
@@ -279,8 +279,8 @@ impl StreamReceiver {
         poll_fn(|cx| self.poll_recv(cx)).await
     }
 
-    /// Stops receiving. The peer's next [`StreamSender::send`] fails with [`StreamError::Reset`]
-    /// and `code`.
+    /// Stops receiving. A later [`StreamSender::send`] or [`StreamSender::finish`] of the peer fails
+    /// with [`StreamError::Reset`] and `code`.
     pub fn stop(self, code: impl Into<Code>) {
         self.half.abandon(code.into());
     }

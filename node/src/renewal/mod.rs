@@ -127,9 +127,9 @@ pub struct Contacts {
     /// for each response.
     #[serde(rename = "contacts")]
     pub addrs: Vec<Contact>,
-    /// Number of other members that have recently checked in with the CA. Zero means that this
-    /// member is the first to join or the only one left. `None` if the CA has not been queried
-    /// since this member started, or if the CA has just been restored.
+    /// Number of other members that have recently checked in with the CA, up to 128. Zero means
+    /// that this member is the first to join or the only one left. `None` if the CA has not been
+    /// queried since this member started, or if the CA has just been restored.
     pub others: Option<u32>,
 }
 
