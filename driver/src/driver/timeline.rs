@@ -4,14 +4,14 @@
 //! needs neither, so it can drop its oldest part, and continues across restarts and upgrades.
 //!
 //! # Format
-//! [`MAGIC`], and then one [`Line`] of JSON per line. Keys and kinds of line may be added. A reader
+//! [`MAGIC`], and then one [`Sighting`] per line, as JSON. Keys and kinds of line may be added. A reader
 //! skips lines that it cannot parse, such as those that a power failure has torn.
 #![expect(
     clippy::disallowed_methods,
     reason = "a timeline is for a human, so it always goes to the real disk"
 )]
 
-use super::{tasks::in_span, trace::suffixed};
+use super::tasks::in_span;
 use crate::host::create_private;
 use ifrit_core::{MemberId, Mono, Now, view::State};
 use ifrit_node::{Event, Member, Node};
@@ -39,7 +39,7 @@ const PENDING_MAX: usize = 4 << 20;
 
 /// Something that a member has seen.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Line {
+pub struct Sighting {
     /// Time since the member's start, on its monotonic clock.
     pub elapsed_ms: u64,
     /// The member's wall clock, since the Unix epoch.
@@ -49,7 +49,7 @@ pub struct Line {
     pub seen: Seen,
 }
 
-/// The contents of a [`Line`].
+/// The contents of a [`Sighting`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "kebab-case")]
 pub enum Seen {
@@ -98,7 +98,7 @@ impl From<Member> for Subject {
 
 /// Returns the files of the timeline beside a recording, oldest first.
 pub fn files(recording: &Path) -> [PathBuf; 2] {
-    [".timeline.1", ".timeline"].map(|suffix| suffixed(recording, suffix))
+    ["timeline.1", "timeline"].map(|extension| recording.with_added_extension(extension))
 }
 
 /// Lines for the writer thread.
@@ -231,7 +231,7 @@ impl TimelineWriter {
     fn add(&mut self, seen: Seen, now: Now) {
         let Some(started) = self.started else { return };
         let elapsed_ms = now.mono.since(started.mono).as_millis() as u64;
-        let line = Line { elapsed_ms, wall_ms: now.wall.as_unix_millis(), seen };
+        let line = Sighting { elapsed_ms, wall_ms: now.wall.as_unix_millis(), seen };
 
         let json = serde_json::to_string(&line).expect("a line is plain data") + "\n";
         self.len += json.len() as u64;

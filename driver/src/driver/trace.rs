@@ -14,10 +14,9 @@ use ifrit_core::{
 };
 use ifrit_node::{Event, Node};
 use std::{
-    ffi::OsString,
     fs::{self, File},
     io::{self, Read, Write},
-    path::{Path, PathBuf},
+    path::Path,
     sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel},
     thread::{self, JoinHandle},
     time::Duration,
@@ -190,16 +189,12 @@ impl TraceTail {
     }
 }
 
-pub(super) fn suffixed(path: &Path, suffix: &str) -> PathBuf {
-    OsString::from_iter([path.as_os_str(), suffix.as_ref()]).into()
-}
-
 /// Renames the trace at `path` to `path.1`, that one to `path.2`, and so on. Keeps the newest
 /// traces that fit in `limit` bytes. Files that are not traces are never renamed or deleted.
 fn rotate(path: &Path, limit: u64) -> io::Result<()> {
     let numbered = |n: usize| match n {
         0 => path.to_owned(),
-        n => suffixed(path, &format!(".{n}")),
+        n => path.with_added_extension(n.to_string()),
     };
 
     let mut kept = 0;

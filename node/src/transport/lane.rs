@@ -5,7 +5,7 @@
 //! the dialer that the link is up. The rest of the stream consists of frames of 1 to [`FRAME_MAX`]
 //! bytes, each prefixed with its length (u32, big-endian).
 
-use super::{read_ahead::ReadAhead, stream::Read};
+use super::{read::Read, read_ahead::ReadAhead};
 use crate::limits::LANE_BYTES_MAX;
 use ifrit_core::{FRAME_MAX, Lane};
 use quinn_proto::{Connection, Dir, StreamId, WriteError};

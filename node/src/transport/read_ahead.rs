@@ -3,7 +3,7 @@
 //! quinn closes the whole connection if one stream holds more than 1,024 chunks that it cannot
 //! merge. Messages of mixed sizes reach that limit as soon as their reader pauses.
 
-use super::stream::{Read, Reset};
+use super::read::{Read, Reset};
 use bytes::{Buf, BufMut};
 use quinn_proto::{Connection, Dir, ReadError, StreamId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -8,7 +8,10 @@
 //! restore, the calm begins 30 s later, because the CA waits that long for the records that its
 //! backup lacks.
 
-use super::{Findings, Invariant, Premise, premises::Grace};
+use super::{
+    Findings, Invariant, Premise,
+    premises::{Grace, IDENTITY_BOUND},
+};
 use crate::world::{
     AdmissionMethod, Observation,
     snapshot::{FaultKind, WorldSnapshot, ledger::Entry},
@@ -20,9 +23,6 @@ use ifrit_core::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Time after the last fault or command within which every acknowledged command must have taken
-/// effect.
-pub(crate) const BOUND: Duration = Duration::from_secs(60);
 /// Time after its cause within which a problem ends.
 const PROBLEM_BOUND: Duration = Duration::from_secs(30);
 
@@ -31,7 +31,7 @@ pub(crate) const FAULTS: &[FaultKind] = {
     use FaultKind::*;
     &[Lifecycle, Pause, Change, Repair, Outage, Loss, LongRoundTrips, Saturation, CaOutage]
 };
-pub(crate) const CALM: &[Premise] = &[Premise::after(FAULTS, Grace::Fixed(BOUND))];
+pub(crate) const CALM: &[Premise] = &[Premise::after(FAULTS, Grace::Fixed(IDENTITY_BOUND))];
 const CAUSES_ENDED: &[Premise] = &[Premise::after(FAULTS, Grace::Fixed(PROBLEM_BOUND))];
 
 pub(super) fn all() -> Vec<(&'static str, Box<dyn Invariant>)> {
@@ -311,7 +311,9 @@ struct StillOperable {
 impl Invariant for StillOperable {
     fn on_second(&mut self, snapshot: &WorldSnapshot<'_>, findings: &mut Findings) {
         let refusals = &snapshot.truth.ledger.refusals;
-        for (calm, error) in refusals[self.judged..].iter().filter(|(calm, _)| *calm >= BOUND) {
+        for (calm, error) in
+            refusals[self.judged..].iter().filter(|(calm, _)| *calm >= IDENTITY_BOUND)
+        {
             findings.violation(
                 None,
                 format!("{} s after the last fault, the CA refuses: {error}", calm.as_secs()),

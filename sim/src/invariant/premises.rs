@@ -43,9 +43,13 @@ impl Premise {
     }
 }
 
+/// Time after the last fault or command within which every acknowledged command must have taken
+/// effect.
+pub(crate) const IDENTITY_BOUND: Duration = Duration::from_secs(60);
+
 /// Most of the protocol's invariants judge by ids, epochs and a root that the simulator knows.
 pub(crate) const STABLE_IDENTITIES: Premise =
-    Premise::unless(&[Identity], Grace::Fixed(super::identity::BOUND));
+    Premise::unless(&[Identity], Grace::Fixed(IDENTITY_BOUND));
 
 /// The premises of an invariant about pairs of members that can talk.
 pub(super) const PAIRS_CAN_TALK: &[Premise] = &[STABLE_IDENTITIES, USABLE_NETWORK];

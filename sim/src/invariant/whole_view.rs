@@ -8,7 +8,7 @@
 //! Other newcomers are no excuse while the CA works. Without a CA, they may start a cluster of
 //! their own.
 
-use super::{Findings, Invariant, identity};
+use super::{Findings, Invariant, premises::IDENTITY_BOUND};
 use crate::world::{
     Observation,
     snapshot::{FaultKind, MemberFacts, WorldSnapshot},
@@ -60,7 +60,7 @@ impl WholeView {
         let WorldSnapshot { world, truth, .. } = *snapshot;
         // During an outage, the CA may have missed the veterans' check-ins.
         let has_ca = world.ca().is_some()
-            && truth.faults.is_over(&[FaultKind::CaOutage], identity::BOUND, started);
+            && truth.faults.is_over(&[FaultKind::CaOutage], IDENTITY_BOUND, started);
 
         // A member may start a cluster if it has no seeds, or is one of them itself.
         let seeds = Vec::from_iter(

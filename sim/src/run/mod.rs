@@ -40,7 +40,7 @@ pub use outcome::{
 
 use crate::{
     scenario::{Adversary, Error, Scenario, ScenarioAction},
-    world::{CoreStep, Note, Observation, snapshot::WorldSnapshot},
+    world::{Annotation, CoreStep, Observation, snapshot::WorldSnapshot},
 };
 use core::{ops::RangeInclusive, time::Duration};
 
@@ -66,7 +66,7 @@ pub trait Listener {
     fn on_notice(&mut self, _snapshot: &WorldSnapshot<'_>, _observation: &Observation) {}
 
     /// Called when the user's program adds a line to the timeline.
-    fn on_note(&mut self, _snapshot: &WorldSnapshot<'_>, _note: &Note) {}
+    fn on_note(&mut self, _snapshot: &WorldSnapshot<'_>, _note: &Annotation) {}
 
     /// Called when an application learns the outcome of a call or a message.
     fn on_completion(&mut self, _completion: &Completion) {}

@@ -11,7 +11,7 @@ use crate::{
     },
     scenario::{Adversary, Scenario, ScenarioAction},
     world::{
-        Note, Observation,
+        Annotation, Observation,
         snapshot::{Views, WorldSnapshot},
     },
 };
@@ -171,7 +171,7 @@ impl Listener for TraceRecorder {
         }
     }
 
-    fn on_note(&mut self, snapshot: &WorldSnapshot<'_>, note: &Note) {
+    fn on_note(&mut self, snapshot: &WorldSnapshot<'_>, note: &Annotation) {
         self.tell_playback(|playback| playback.on_note(snapshot, note));
     }
 

@@ -28,7 +28,7 @@ const DATA_DIR: &str = "/var/lib/ifrit";
 
 /// A line that the user's program has added to a member's timeline.
 #[derive(Clone, Debug)]
-pub struct Note {
+pub struct Annotation {
     pub(crate) at: Mono,
     pub(crate) member: usize,
     pub(crate) text: String,
@@ -43,7 +43,7 @@ pub(crate) struct Clients {
     /// The panics of a scenario's program that the runner has yet to report.
     panics: Vec<String>,
     /// The notes of a scenario's program that the runner has yet to report.
-    pub(crate) notes: Vec<Note>,
+    pub(crate) notes: Vec<Annotation>,
     disks: BTreeMap<usize, Disk>,
     /// Contains the directories of the members' applications. Created when the first client starts.
     dir: Option<TempDir>,
@@ -190,9 +190,11 @@ impl World {
                 Output::MessageStopped(to) => {
                     self.loads.stopped_messages.push((node, self.index(&to), self.now()))
                 }
-                Output::Note(text) if self.has_program() => {
-                    self.clients.notes.push(Note { at: self.schedule.now(), member: node, text })
-                }
+                Output::Note(text) if self.has_program() => self.clients.notes.push(Annotation {
+                    at: self.schedule.now(),
+                    member: node,
+                    text,
+                }),
                 Output::Note(_) => {}
                 Output::CallBegan => self.loads.calls_made += 1,
                 Output::Called(call) => self.record_call(call),

@@ -69,7 +69,7 @@ pub use self::{
     ca::{AdmissionMethod, CaSetup, SimulatedCa},
     call_error::{CallErrorKind, CallFailure},
     client::Service,
-    clients::Note,
+    clients::Annotation,
     cpu::Cpu,
     groups::{Groups, SeedEntry},
     interceptor::{AdversaryCtx, AdversaryStats, Interceptor, Message},

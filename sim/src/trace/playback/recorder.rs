@@ -8,7 +8,7 @@ use crate::{
     run::{Completion, Expected, Listener},
     scenario::{Adversary, ScenarioAction},
     trace::Numbering,
-    world::{Groups, MemberFacts, Note, Observation, WorldSnapshot},
+    world::{Annotation, Groups, MemberFacts, Observation, WorldSnapshot},
 };
 use ifrit_core::{MemberId, Mono};
 use ifrit_node::Event;
@@ -137,7 +137,7 @@ impl Listener for PlaybackRecorder {
         });
     }
 
-    fn on_note(&mut self, snapshot: &WorldSnapshot<'_>, note: &Note) {
+    fn on_note(&mut self, snapshot: &WorldSnapshot<'_>, note: &Annotation) {
         self.follow(snapshot, note.member);
         let lines = ["note".to_owned(), note.text.clone()];
         let entry = Entry {

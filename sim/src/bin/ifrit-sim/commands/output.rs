@@ -2,7 +2,11 @@
 
 use ifrit_node::internals::{escaped, is_unprintable};
 use serde::Serialize;
-use std::io::{ErrorKind, Write};
+use std::{
+    fmt::Display,
+    io::{ErrorKind, Write},
+    path::Path,
+};
 
 /// Prints text that is already escaped, and may have colours. Exits if that fails.
 pub(super) fn styled(text: &str) {
@@ -35,6 +39,11 @@ pub(super) fn json(value: &impl Serialize) {
     };
     let text = serde_json::to_string(value).expect("plain data always serialises");
     styled(&(String::from_iter(text.chars().map(escape)) + "\n"));
+}
+
+/// Returns a message that begins with the file that it concerns.
+pub(super) fn about(file: &Path, message: impl Display) -> String {
+    format!("{}: {message}", file.display())
 }
 
 /// Prints an error on standard error.

@@ -1,7 +1,8 @@
 //! `replay FILE…`: replays recordings or a simulation, and compares the result with the file.
 
 use super::{
-    CommandResult, output,
+    CommandResult,
+    output::{self, about},
     settings::Settings,
     timeline::{self, Recording, Selection, SimulationTimeline},
 };
@@ -68,10 +69,6 @@ pub(crate) fn run(args: &Args) -> CommandResult {
         Some(_) if contents.len() == 1 => replay_simulation(args, &contents[0]),
         Some(index) => Err(about(&args.files[index], "only members' recordings can be merged")),
     }
-}
-
-pub(super) fn about(file: &Path, error: impl std::fmt::Display) -> String {
-    format!("{}: {error}", file.display())
 }
 
 fn replay_simulation(args: &Args, bytes: &[u8]) -> CommandResult {

@@ -3,8 +3,8 @@
 use super::{
     CommandResult,
     file::{check_distinct, save},
-    output,
-    replay::{about, describe_end},
+    output::{self, about},
+    replay::describe_end,
     settings::Settings,
     timeline::{self, Recorded, Recording},
 };

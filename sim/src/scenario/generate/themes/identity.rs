@@ -6,7 +6,7 @@
 //! step, aims most of them at one member, and often leaves no time between them.
 
 use super::{Draft, line};
-use crate::invariant::identity::BOUND;
+use crate::invariant::premises::IDENTITY_BOUND;
 use core::time::Duration;
 use ifrit_core::params::{ClusterSpec, Preset};
 
@@ -349,7 +349,7 @@ impl<'a> History<'a> {
 
     fn wait_for_calm(&mut self) {
         let restore_wait_ms = if self.has_restored { 30_000 } else { 0 };
-        self.now_ms += restore_wait_ms + BOUND.as_millis() as u64 + 2_000;
+        self.now_ms += restore_wait_ms + IDENTITY_BOUND.as_millis() as u64 + 2_000;
         self.draft.until_s = self.now_ms.div_ceil(1000);
     }
 

@@ -1,8 +1,8 @@
 //! Reads what a member has recorded: the inputs of a run, and the timeline beside them.
 
-use crate::commands::replay::about;
+use crate::commands::output::about;
 use ifrit_core::recorder::{self, ReplayError, Replayed, Step};
-use ifrit_driver::driver::timeline::{self, Line, Seen, Subject};
+use ifrit_driver::driver::timeline::{self, Seen, Sighting, Subject};
 use ifrit_node::pki::RingVerifier;
 use std::{
     fs, io,
@@ -23,7 +23,7 @@ pub(super) struct StoredRun {
     pub(super) observer: Subject,
     pub(super) started_ms: u64,
     /// The first is a view.
-    pub(super) lines: Vec<Line>,
+    pub(super) lines: Vec<Sighting>,
 }
 
 /// Returns `true` if a file was written by a member, rather than by the simulator.
@@ -113,7 +113,7 @@ fn stored_runs(bytes: &[u8]) -> Vec<StoredRun> {
     let mut runs: Vec<StoredRun> = Vec::new();
     for line in bytes
         .split(|byte| *byte == b'\n')
-        .filter_map(|line| serde_json::from_slice::<Line>(line).ok())
+        .filter_map(|line| serde_json::from_slice::<Sighting>(line).ok())
     {
         if let Seen::View { observer, started_ms, .. } = &line.seen
             && runs.last().is_none_or(|run| run.started_ms != *started_ms)

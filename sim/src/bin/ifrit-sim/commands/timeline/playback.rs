@@ -9,7 +9,7 @@ use ifrit_core::{
     MemberId, Mono,
     recorder::{ReplayError, Replayed},
 };
-use ifrit_driver::driver::timeline::{Line, Seen, Subject};
+use ifrit_driver::driver::timeline::{Seen, Sighting, Subject};
 use ifrit_node::{ProblemKind, internals::escaped};
 use ifrit_sim::trace::playback::{Entry, Observer, PeerState, Playback, PlaybackBuilder, Roster};
 use std::{
@@ -104,7 +104,7 @@ struct Run<'a> {
     member: MemberId,
     start: SystemTime,
     /// The stored lines before that part, and those in it. `None` if the run is replayed.
-    stored: Option<(&'a [Line], &'a [Line])>,
+    stored: Option<(&'a [Sighting], &'a [Sighting])>,
 }
 
 /// Keeps the latest stored events of each observer that fit into `bytes_max`.
@@ -114,7 +114,7 @@ fn select_runs<'a>(surveys: &'a [Survey<'a>], bytes_max: usize) -> Vec<Run<'a>> 
 
     for survey in surveys.iter().rev() {
         let Some((member, origin)) = survey.origin else { continue };
-        let goes_further = |line: &Line| {
+        let goes_further = |line: &Sighting| {
             matches!(line.seen, Seen::Event { .. })
                 || Some(line.elapsed_ms.saturating_sub(SAME_END_MS)) > survey.replayed_ms()
         };
@@ -129,7 +129,7 @@ fn select_runs<'a>(surveys: &'a [Survey<'a>], bytes_max: usize) -> Vec<Run<'a>> 
         };
 
         let size = sizes.entry(member).or_default();
-        let fits = |line: &&Line| {
+        let fits = |line: &&Sighting| {
             if let Seen::Event { message, findings, .. } = &line.seen {
                 *size += 100 + message.len() + findings.iter().map(String::len).sum::<usize>();
             }
@@ -201,8 +201,8 @@ impl Page {
     fn add_stored(
         &mut self,
         Run { survey, member, .. }: &Run<'_>,
-        earlier: &[Line],
-        shown: &[Line],
+        earlier: &[Sighting],
+        shown: &[Sighting],
     ) {
         let Some(index) = self.roster.index(member) else { return };
         let start = self.start;

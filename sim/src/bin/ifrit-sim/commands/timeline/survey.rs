@@ -13,7 +13,7 @@ use ifrit_core::{
     recorder::{ReplayError, Replayed, Step},
     view::{State, View},
 };
-use ifrit_driver::driver::timeline::{Line, Seen, Subject};
+use ifrit_driver::driver::timeline::{Seen, Sighting, Subject};
 use ifrit_node::Member;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -118,7 +118,7 @@ impl<'a> Survey<'a> {
     }
 
     /// Returns the lines of the stored timeline that come after the last step.
-    pub(super) fn stored_tail(&self) -> &'a [Line] {
+    pub(super) fn stored_tail(&self) -> &'a [Sighting] {
         let lines = self.recording.stored.as_ref().map_or(&[][..], |run| &run.lines);
         &lines[lines.partition_point(|line| Some(line.elapsed_ms) <= self.replayed_ms())..]
     }
@@ -135,7 +135,7 @@ impl<'a> Survey<'a> {
     }
 
     /// Places a stored line in a timeline that begins at `start`.
-    pub(super) fn stored_moment(&self, line: &Line, start: SystemTime) -> Moment {
+    pub(super) fn stored_moment(&self, line: &Sighting, start: SystemTime) -> Moment {
         self.place(
             Duration::from_millis(line.elapsed_ms),
             Wall::from_unix_millis(line.wall_ms),
