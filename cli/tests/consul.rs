@@ -12,7 +12,7 @@ const SAME: &str = "/catalog/services /catalog/nodes /catalog/nodes?tag=x /catal
     /health/service/db?passing=false /health/service/web?passing=x /health/service/web?index=x
     /health/service/web?wait=x /health/service/web?dc=eu&stale&near=_agent /health/service/
     /health/checks/db?tag=x&passing /health/state/any /health/state/passing /health/state/critical
-    /health/state/other /health/service/web?datacenter=eu&max_stale=5s web.service.eu.dc.consul:A
+    /health/state/other /health/service/web?datacenter=eu&max_stale=5s
     web.service.consul:A WEB.service.eu.consul:A web.service.consul:AAAA web.service.consul:ANY
     web.service.consul:SRV a.web.service.consul:A v1.2.web.service.consul:A x.web.service.consul:A
     _web._tcp.service.consul:SRV _web._a.service.eu.consul:SRV _web._tcp.consul:SRV
@@ -27,6 +27,8 @@ const DIFFERENT: &[(&str, &str)] = &[
     // There is no other data centre, so a retry cannot help.
     ("/health/service/web?dc=us", "400"),
     ("web.service.us.consul:A", "NXDOMAIN"),
+    // Consul has this spelling only in later versions than the one that conda-forge offers.
+    ("web.service.eu.dc.consul:A", r#"NOERROR ["127.0.0.1"]"#),
     // Names below these exist (RFC 8020).
     ("service.consul:A", "NOERROR []"),
     ("2.web.service.consul:A", "NOERROR []"),
