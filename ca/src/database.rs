@@ -4,6 +4,9 @@
 //! invite and recording the certificate are therefore atomic. Invite secrets are stored only as
 //! hashes. Records are encoded as JSON so that fields can be added later.
 
+mod review;
+mod settings;
+
 use super::{
     DATABASE_FILE,
     error::{CaError, Reason},
@@ -13,10 +16,7 @@ use super::{
     uptime::Uptime,
 };
 use ifrit_core::{
-    ClusterId, Mono, Now, Wall,
-    certificate::{Grant, Root},
-    crypto::P256Signer,
-    params::ClusterSpec,
+    ClusterId, Mono, Now, Wall, certificate::Root, crypto::P256Signer, params::ClusterSpec,
 };
 use ifrit_driver::{
     host::{self, FileKind, Host},
@@ -44,14 +44,6 @@ pub(crate) const MEMBER_VALIDITY: Duration = Duration::from_hours(365 * 24);
 /// [`Ca::set_grace`]. It covers a long CA outage, or a host that was switched off.
 pub(crate) const RENEWAL_GRACE: Duration = Duration::from_hours(30 * 24);
 
-/// Lifetime of an ephemeral certificate in multiples of the max clock skew: 50 minutes by default.
-/// Members accept the certificate for one more max clock skew, so the CA can forget it within an
-/// hour.
-const EPHEMERAL_SKEWS: u32 = 5;
-
-/// Minimum lifetime of an ephemeral certificate, for clusters that allow almost no clock skew.
-const EPHEMERAL_MIN: Duration = Duration::from_secs(10);
-
 /// Maximum number of audit log entries. The oldest entries are deleted first.
 pub(crate) const AUDIT_MAX: u64 = 100_000;
 
@@ -66,14 +58,6 @@ const VERIFY_INTERVAL: Duration = Duration::from_secs(60);
 /// Minimum interval between requests that may open a failed database again. Each attempt reads and
 /// verifies the whole file, and anybody can send a request.
 const REOPEN_INTERVAL: Duration = Duration::from_secs(1);
-/// Minimum time before the root's expiry at which the CA begins to warn. It begins earlier if the
-/// root's expiry already shortens new certificates.
-const ROOT_WARNING: Duration = Duration::from_hours(90 * 24);
-/// Interval between reviews, each of which repeats all warnings for the operator.
-const REVIEW_INTERVAL: Duration = Duration::from_secs(86_400);
-/// Delay of a review after an event that may cause a warning. A review reads all certificates, and
-/// after a restore, many members return within seconds.
-const REVIEW_DELAY: Duration = Duration::from_secs(5);
 
 /// Source recorded in the audit log for operator commands.
 pub(super) const OPERATOR: &str = "operator";
@@ -413,7 +397,9 @@ impl Ca {
     /// end, and expired records are not deleted.
     pub fn tick(&self, now: Now) {
         let skew = self.root().params.max_clock_skew();
-        if let Some(step_ms) = self.step_guard().on_tick(now, skew, ephemeral_lifetime(skew)) {
+        if let Some(step_ms) =
+            self.step_guard().on_tick(now, skew, settings::ephemeral_lifetime(skew))
+        {
             let step = format_duration(Duration::from_millis(step_ms.unsigned_abs()));
             ifrit_core::mark!(CaClockStep);
             // The last review was based on another time.
@@ -436,84 +422,6 @@ impl Ca {
         if let Err(error) = self.count_recovery().and_then(|()| self.review(now)) {
             tracing::debug!(%error, "failed to use the database");
         }
-    }
-
-    /// Logs the conditions that need the operator, if a review is due.
-    fn review(&self, now: Now) -> Result<(), CaError> {
-        // Every request gets here, and only one of them may perform the review.
-        {
-            let mut health = self.health();
-            if now.mono < health.next_review {
-                return Ok(());
-            }
-            health.next_review = now.mono + REVIEW_INTERVAL;
-        }
-
-        if let Some(warning) = self.root_warning(now.wall)? {
-            tracing::warn!("{warning}");
-        }
-        for warning in self.name_warnings(now.wall)? {
-            tracing::warn!("{warning}");
-        }
-        Ok(())
-    }
-
-    /// Schedules a review, late enough for the current transaction to have committed. Each call
-    /// restarts the delay.
-    pub(super) fn review_soon(&self) {
-        let mut health = self.health();
-        health.next_review = health.now + REVIEW_DELAY;
-    }
-
-    /// Returns a warning for each name that several members hold. Only the operator knows which of
-    /// them should stay.
-    fn name_warnings(&self, now: Wall) -> Result<Vec<String>, CaError> {
-        let mut warnings = Vec::new();
-        for (name, rows) in self.named_records()? {
-            if rows.len() == 1 {
-                continue;
-            }
-
-            let holders = self.holders(&rows, now)?;
-            if holders.len() > 1 {
-                let ids = Vec::from_iter(holders.iter().map(ToString::to_string)).join(", ");
-                warnings.push(format!(
-                    "several members have the name {name} ({ids}): revoke all but one"
-                ));
-            }
-        }
-        Ok(warnings)
-    }
-
-    /// Returns a warning if the root ends soon, has ended, or has replaced a key at a time in the
-    /// future.
-    fn root_warning(&self, now: Wall) -> Result<Option<String>, CaError> {
-        let root = self.root();
-        if let Some(former) = root.former().filter(|former| former.until > now)
-            && self.is_in_future(root.not_before, now)
-        {
-            return Ok(Some(format!(
-                "the cluster's root is dated in the future, and the previous key is accepted for another {}: if this \
-                 machine's clock is correct and that is too long, repeat `ifrit ca rotate --overlap`",
-                format_duration(former.until.since(now))
-            )));
-        }
-
-        let left = root.not_after.since(now);
-        let lifetime = self.duration("lifetime", MEMBER_VALIDITY)?;
-        if left >= lifetime.clamp(ROOT_WARNING, MEMBER_VALIDITY) {
-            return Ok(None);
-        }
-
-        let when = if left.is_zero() {
-            "has expired".into()
-        } else {
-            format!("expires in {}", format_duration(left))
-        };
-        Ok(Some(format!(
-            "the cluster's root {when} by this machine's clock, and no certificate outlasts it: replace it with \
-             `ifrit ca rotate --overlap 30d`"
-        )))
     }
 
     /// Returns the time up to which records that have ended may be deleted, if any.
@@ -541,83 +449,6 @@ impl Ca {
         }
         self.host.write_atomic(&path, pem.as_bytes()).map_err(CaError::io(&path))
     }
-
-    /// Stores the address of the CA service (`host:port`) for use in invites.
-    ///
-    /// # Errors
-    /// Returns a [`CaError`] if the write fails, leaving the database unchanged.
-    pub fn set_address(&self, address: &str) -> Result<(), CaError> {
-        let write = self.begin()?;
-        write.open_table(META)?.insert("address", address.as_bytes())?;
-        Ok(write.commit()?)
-    }
-
-    /// Sets the lifetime of certificates issued from now on. The default is 365 days.
-    ///
-    /// # Errors
-    /// Returns [`Invalid`](crate::CaErrorKind::Invalid) if the lifetime is too short for the
-    /// cluster's clock skew, or a database error. The database is left unchanged.
-    pub fn set_lifetime(&self, lifetime: Duration) -> Result<(), CaError> {
-        let min = self.root().params.certificate_lifetime_min();
-        if lifetime < min {
-            return Err(CaError(Reason::ShortLifetime(min)));
-        }
-        self.set_duration("lifetime", lifetime)
-    }
-
-    /// Sets the time after its expiry during which a certificate can still be renewed. The default
-    /// is 30 days. Ephemeral certificates have no grace period.
-    ///
-    /// # Errors
-    /// Returns a [`CaError`] if the write fails, leaving the database unchanged.
-    pub fn set_grace(&self, grace: Duration) -> Result<(), CaError> {
-        self.set_duration("grace", grace)
-    }
-
-    /// Returns the lifetime of new certificates with this grant.
-    pub(super) fn lifetime(&self, grant: &Grant) -> Result<Duration, CaError> {
-        let params = self.root().params;
-        let lifetime = self.duration("lifetime", MEMBER_VALIDITY)?;
-        let max = if grant.ephemeral {
-            ephemeral_lifetime(params.max_clock_skew())
-        } else {
-            Duration::MAX
-        };
-        Ok(lifetime.min(max).max(params.certificate_lifetime_min()))
-    }
-
-    /// Returns the grace period of certificates with this grant.
-    pub(super) fn grace(&self, grant: &Grant) -> Result<Duration, CaError> {
-        if grant.ephemeral { Ok(Duration::ZERO) } else { self.duration("grace", RENEWAL_GRACE) }
-    }
-
-    fn set_duration(&self, name: &str, value: Duration) -> Result<(), CaError> {
-        // No certificate outlives the root, and the cap keeps all sums in range.
-        let ms = value.min(ROOT_VALIDITY).as_millis() as u64;
-        let write = self.begin()?;
-        write.open_table(META)?.insert(name, &ms.to_be_bytes()[..])?;
-        Ok(write.commit()?)
-    }
-
-    fn duration(&self, name: &'static str, default: Duration) -> Result<Duration, CaError> {
-        let Some(ms) = self.meta(name)? else { return Ok(default) };
-        let ms = ms.try_into().map_err(|_| CaError::damaged(name))?;
-        Ok(Duration::from_millis(u64::from_be_bytes(ms)))
-    }
-
-    /// Returns the last known address of the CA service.
-    ///
-    /// # Errors
-    /// Returns a [`CaError`] if the database cannot be read.
-    pub fn address(&self) -> Result<Option<String>, CaError> {
-        let address = self.meta("address")?.map(String::from_utf8);
-        address.transpose().map_err(|_| CaError::damaged("address"))
-    }
-}
-
-/// Returns the lifetime of an ephemeral certificate, unless the configured lifetime is shorter.
-fn ephemeral_lifetime(max_clock_skew: Duration) -> Duration {
-    (max_clock_skew * EPHEMERAL_SKEWS).max(EPHEMERAL_MIN)
 }
 
 /// Returns the path of the database in `dir`, which must exist.

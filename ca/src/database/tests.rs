@@ -1,10 +1,11 @@
 mod crash;
 mod lifecycle;
 
-use super::*;
+use super::{review::REVIEW_DELAY, *};
 use crate::{
     CertificateState, Enrolled, INVITE_RETENTION, INVITES_MAX, InviteState, Refusal, invite_id,
 };
+use ifrit_core::certificate::Grant;
 use ifrit_core::{
     MemberId, Mono,
     certificate::{Certificate, CertificateError},

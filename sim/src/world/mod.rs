@@ -12,7 +12,7 @@
 //!
 //! | file | content |
 //! |---|---|
-//! | `run` | event delivery to processes, and execution of their actions |
+//! | `delivery`, `actions`, `adversaries` | event delivery to processes, execution of their actions, and the hooks of adversaries |
 //! | `schedule`, `cpu` | event ordering, process generations and CPU time |
 //! | `process`, `state_machine`, `quic`, `client`, `clients` | a member's machine and the program that runs on it |
 //! | `pki`, `ca` | a stand-in that only signs certificates, or the real CA |
@@ -35,7 +35,9 @@
 //! }
 //! ```
 
+mod actions;
 mod activity;
+mod adversaries;
 pub(crate) mod broadcasts;
 mod ca;
 mod call_error;
@@ -45,6 +47,7 @@ mod clients;
 mod control;
 mod converged;
 pub(crate) mod cpu;
+mod delivery;
 mod disk;
 mod event;
 pub(crate) mod greetings;
@@ -58,7 +61,6 @@ mod process;
 pub(crate) mod queue;
 pub(crate) mod quic;
 mod record_store;
-mod run;
 mod schedule;
 pub(crate) mod snapshot;
 pub(crate) mod state_machine;

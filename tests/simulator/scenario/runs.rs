@@ -164,7 +164,7 @@ fn every_scenario_passes_with_few_members() {
     assert!(failed.is_empty(), "{failed:#?}");
 }
 
-/// The simulator's checks once failed on these runs, although the runs are correct.
+/// These runs are correct, but come close to the limits of the simulator's checks.
 #[test]
 fn past_false_positives_pass() {
     for seed in [1_000_473, 1_000_509, 1_003_624] {
