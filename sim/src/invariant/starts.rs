@@ -1,5 +1,5 @@
-//! A member starts unless it is revoked, or its certificate is not valid on its clock (R18). A
-//! member that has not started would otherwise pass for crashed in all other checks.
+//! A member starts unless it is revoked, needs a new invite, or its certificate is not valid on its
+//! clock (R18). A member that has not started would otherwise pass for crashed in all other checks.
 
 use super::{Findings, Invariant};
 use crate::world::snapshot::WorldSnapshot;
@@ -26,6 +26,8 @@ impl Invariant for Starts {
                 "its certificate has expired"
             } else if refusal.is_skewed {
                 "its certificate is not valid on its wrong clock"
+            } else if snapshot.truth.ledger.members.get(member).is_some_and(|it| it.needs_invite) {
+                "the scenario has made its invite worthless"
             } else {
                 let reason = snapshot.world.start_error(member).unwrap_or("its core refuses to");
                 findings
