@@ -645,9 +645,31 @@ fn r31_newcomer_waits_for_a_paused_owner() {
     complete_with_owner(&mut world)
 }
 
+/// The same if silent seeds have used up the time for which the join waits for unaccused members.
+#[test]
+fn r31_newcomer_with_a_slow_join_waits_for_a_paused_owner() {
+    let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(30, 1).rings(7) });
+    world.publish(29, "name", Some(b"web"));
+    world.run_for(s(120));
+
+    (1..9).for_each(|seed| world.net.conditions.cut(30, seed));
+    start_newcomer(&mut world);
+    world.run_for(s(3));
+    world.pause(29, world.params().patience);
+    assert_complete_with_owner(&mut world)
+}
+
 fn complete_with_owner(world: &mut World) {
+    start_newcomer(world);
+    assert_complete_with_owner(world)
+}
+
+fn start_newcomer(world: &mut World) {
     world.set_seeds(30, (0..9).collect());
     world.start(30);
+}
+
+fn assert_complete_with_owner(world: &mut World) {
     let is_complete = |world: &World| world.member(30).view().has_all_values();
     world.run_until_condition(s(10), is_complete).expect("never complete");
     let has_owner = world.sees_live(30, 29) && !world.values(30, 29).is_empty();
