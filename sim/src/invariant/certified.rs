@@ -37,7 +37,12 @@ fn check(snapshot: &WorldSnapshot<'_>, stored: &StoredRecords<'_>) -> Option<Fin
         None => cluster.successor().root(),
     };
     let parse = |der| Certificate::parse(der, root).ok();
-    let genuine = parse(der).filter(|stored| stored.verify(root, &*cluster.verifier()));
+    let verified = |root| {
+        Certificate::parse(der, root).ok().filter(|it| it.verify(root, &*cluster.verifier()))
+    };
+
+    // The real CA forgets a root after two rotations, which an isolated observer may have missed.
+    let genuine = verified(root).or_else(|| real.as_ref().and_then(|_| verified(view.root())));
     let has_issued_key =
         genuine.zip(parse(issued)).is_some_and(|(stored, issued)| stored.key() == issued.key());
     if has_issued_key {
