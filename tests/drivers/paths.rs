@@ -227,7 +227,10 @@ async fn link_finds_its_packet_size_and_survives_a_path_that_shrinks() {
         pair.assert_fast_after(MS * 3_000).await;
         assert!(expected.contains(&pair.net().largest), "{}", pair.net().largest);
 
+        // If quinn needs longer to notice than pings may miss, the link and its stream are replaced.
         pair.net().packet_max = Some(1200);
-        pair.assert_fast_after(MS * 12_000).await;
+        time::sleep(MS * 8_000).await;
+        pair.start_transfer().await;
+        pair.assert_fast_after(MS * 4_000).await;
     }
 }
