@@ -9,7 +9,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::{cell::Cell, future::Future, net::SocketAddr, time::Duration};
 
 /// Timeout for each test step; generous even on a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Where the members' event loops run.
 #[derive(Clone, Copy, PartialEq, Eq)]

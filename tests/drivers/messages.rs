@@ -1,6 +1,9 @@
 //! One-way messages.
 
-use crate::{cluster::Cluster, driver::Driver};
+use crate::{
+    cluster::Cluster,
+    driver::{Driver, TIMEOUT},
+};
 use async_channel::{Receiver, bounded};
 use futures_util::{
     FutureExt, StreamExt,
@@ -71,7 +74,8 @@ pub(crate) async fn slow_message_handler_blocks_sender_but_not_requests<D: Drive
     let inbox = inbox(&recipient).await;
     // More than all buffers between the two applications can hold.
     let count = 200;
-    let mut sends = join_all((0..count).map(|_| sender.send(recipient.id(), vec![7; MESSAGE_MAX])));
+    let send = |_| sender.send(recipient.id(), vec![7; MESSAGE_MAX]).timeout(TIMEOUT);
+    let mut sends = join_all((0..count).map(send));
     for _ in 0..50 {
         assert!((&mut sends).now_or_never().is_none(), "sends should wait for the handler");
         let response = D::within("request", sender.request(recipient.id(), "ping")).await;
