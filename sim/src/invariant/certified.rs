@@ -41,8 +41,9 @@ fn check(snapshot: &WorldSnapshot<'_>, stored: &StoredRecords<'_>) -> Option<Fin
         Certificate::parse(der, root).ok().filter(|it| it.verify(root, &*cluster.verifier()))
     };
 
-    // The real CA forgets a root after two rotations, which an isolated observer may have missed.
-    let genuine = verified(root).or_else(|| real.as_ref().and_then(|_| verified(view.root())));
+    // An isolated observer may have missed any number of rotations.
+    let former = snapshot.world.ca().map_or(&[][..], |ca| ca.roots());
+    let genuine = verified(root).or_else(|| former.iter().find_map(verified));
     let has_issued_key =
         genuine.zip(parse(issued)).is_some_and(|(stored, issued)| stored.key() == issued.key());
     if has_issued_key {

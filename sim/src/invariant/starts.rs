@@ -20,16 +20,19 @@ impl Invariant for Starts {
                 continue;
             }
 
+            let reason = snapshot.world.start_error(member).unwrap_or("its core refuses to");
+            let entry = snapshot.truth.ledger.members.get(member);
+            let needs_invite = entry.is_some_and(|entry| entry.needs_invite);
+
             let excuse = if fact.revoked.is_some() {
                 "it has been revoked"
             } else if refusal.has_expired {
                 "its certificate has expired"
             } else if refusal.is_skewed {
                 "its certificate is not valid on its wrong clock"
-            } else if snapshot.truth.ledger.members.get(member).is_some_and(|it| it.needs_invite) {
-                "the scenario has made its invite worthless"
+            } else if needs_invite && reason.contains("invite") {
+                "a fault has voided its invite"
             } else {
-                let reason = snapshot.world.start_error(member).unwrap_or("its core refuses to");
                 findings
                     .violation(Some(member), format!("member {member} fails to start: {reason}"));
                 continue;

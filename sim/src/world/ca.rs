@@ -87,8 +87,8 @@ pub struct SimulatedCa {
     service: Option<Arc<CaService>>,
     tls_rng: TlsRng,
     rng: Rng,
-    /// The root as of the last command or start.
-    root: Root,
+    /// The roots as of each command or start that has changed it, oldest first.
+    roots: Vec<Root>,
     /// The fingerprint with which workloads are configured.
     first_fingerprint: Hash,
     shared_invite: Option<String>,
@@ -130,7 +130,7 @@ impl SimulatedCa {
             tls_rng,
             rng: Rng(rng.bits(Decision::Run, INDEX, 0, 0)),
             first_fingerprint: root.fingerprint,
-            root,
+            roots: vec![root],
             shared_invite: None,
             invites: BTreeMap::new(),
         };
@@ -156,7 +156,8 @@ impl SimulatedCa {
         }
 
         let ca = self.tls_rng.scope(|| Ca::open_on(Arc::clone(&self.host), Path::new(DIR)))?;
-        self.root = ca.root();
+        self.roots.push(ca.root());
+        self.roots.dedup();
         let api = HttpApi::new(Arc::new(ca)).with_probing();
         api.set_trust(token::trust(&self.setup.roles, self.setup.admission.is_ephemeral()));
 
@@ -202,7 +203,8 @@ impl SimulatedCa {
             };
 
             let result = command(&ca, self.shared.ca_wall());
-            self.root = ca.root();
+            self.roots.push(ca.root());
+            self.roots.dedup();
             result
         })
     }
@@ -260,7 +262,13 @@ impl SimulatedCa {
 
     /// Returns the cluster's current root.
     pub fn root(&self) -> Root {
-        self.service.as_ref().map_or_else(|| self.root.clone(), |service| service.api.ca().root())
+        let last = || self.roots.last().expect("a CA is created with a root").clone();
+        self.service.as_ref().map_or_else(last, |service| service.api.ca().root())
+    }
+
+    /// Returns every root that the CA has had. The CA itself forgets one after two rotations.
+    pub(crate) fn roots(&self) -> &[Root] {
+        &self.roots
     }
 
     pub(crate) fn setup(&self) -> &CaSetup {
