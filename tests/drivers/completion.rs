@@ -1,10 +1,6 @@
 //! `Ok` means that the operation happened: draining, large responses and cancellation.
 
-use crate::{
-    cluster::Cluster,
-    driver::{Driver, TIMEOUT},
-    streams::open,
-};
+use crate::{cluster::Cluster, driver::Driver, streams::open};
 use async_channel::{Sender, bounded};
 use futures_util::{
     StreamExt, TryStreamExt,
@@ -25,11 +21,7 @@ pub(crate) async fn broadcast_followed_by_leave_or_stop_is_delivered<D: Driver>(
         for n in 0..20u8 {
             author.broadcast(vec![n; 1000]).await.expect("broadcast succeeds");
         }
-        let result = if leaves {
-            author.leave().drain_timeout(TIMEOUT).await
-        } else {
-            author.stop().drain_timeout(TIMEOUT).await
-        };
+        let result = if leaves { author.leave().await } else { author.stop().await };
         assert_eq!(result, Ok(()));
         for listener in &mut listeners {
             for n in 0..20u8 {

@@ -14,7 +14,7 @@ use std::{
     },
     time::{Duration, Instant},
 };
-use tokio::{sync::Notify, time};
+use tokio::{sync::Notify, task::JoinHandle, time};
 
 const MS: Duration = Duration::from_millis(1);
 
@@ -179,11 +179,11 @@ impl Pair {
         self.net.lock().expect("no task panics with the lock")
     }
 
-    async fn start_transfer(&self) {
+    async fn start_transfer(&self) -> JoinHandle<()> {
         let mut stream =
             self.sender.open_stream(self.receiver.id()).await.expect("the stream opens");
         let body = Bytes::from(vec![7; 64 * 1024]);
-        tokio::spawn(async move { while stream.send(body.clone()).await.is_ok() {} });
+        tokio::spawn(async move { while stream.send(body.clone()).await.is_ok() {} })
     }
 
     /// Checks that the transfer fills about half of the path or more, in the second after `wait`.
@@ -223,14 +223,16 @@ async fn link_finds_its_packet_size_and_survives_a_path_that_shrinks() {
 
     for (packet_max, expected) in [(None, 8900..=8952), (Some(1472), 1400..=1472)] {
         let pair = Pair::start(Net { packet_max, ..Net::default() }, limits).await;
-        pair.start_transfer().await;
+        let transfer = pair.start_transfer().await;
         pair.assert_fast_after(MS * 3_000).await;
         assert!(expected.contains(&pair.net().largest), "{}", pair.net().largest);
 
         // If quinn needs longer to notice than pings may miss, the link and its stream are replaced.
         pair.net().packet_max = Some(1200);
         time::sleep(MS * 8_000).await;
-        pair.start_transfer().await;
+        if transfer.is_finished() {
+            pair.start_transfer().await;
+        }
         pair.assert_fast_after(MS * 4_000).await;
     }
 }

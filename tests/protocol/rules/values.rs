@@ -642,7 +642,8 @@ fn r31_newcomer_waits_for_a_paused_owner() {
     world.publish(29, "name", Some(b"web"));
     world.run_for(s(120));
     world.pause(29, world.params().patience);
-    complete_with_owner(&mut world)
+    start_newcomer(&mut world);
+    assert_complete_with_owner(&mut world)
 }
 
 /// The same if silent seeds have used up the time for which the join waits for unaccused members.
@@ -657,11 +658,6 @@ fn r31_newcomer_with_a_slow_join_waits_for_a_paused_owner() {
     world.run_for(s(3));
     world.pause(29, world.params().patience);
     assert_complete_with_owner(&mut world)
-}
-
-fn complete_with_owner(world: &mut World) {
-    start_newcomer(world);
-    assert_complete_with_owner(world)
 }
 
 fn start_newcomer(world: &mut World) {
@@ -690,7 +686,8 @@ fn r31_newcomer_waits_for_a_rejoining_owner() {
     // A member that has just started by the newcomer's clock would be reported up without an answer
     // (R13).
     world.skew(30, 1000);
-    complete_with_owner(&mut world)
+    start_newcomer(&mut world);
+    assert_complete_with_owner(&mut world)
 }
 
 fn all_have(world: &World, owner: usize, value: Option<&[u8]>) -> bool {
