@@ -91,7 +91,7 @@ impl Push<'_> {
     }
 
     fn note(&mut self, ix: Ix, from: Option<MemberId>, now: Mono) {
-        let frame = frames::note(self.members, ix, now);
+        let frame = frames::pushed_note(self.members, ix, now);
         for peer in self.targets(self.members.peer(ix).note.hash(), from) {
             self.out.send(peer, Lane::Urgent, frame.clone());
         }
