@@ -22,6 +22,11 @@ fn is_newcomer(members: &Membership, ix: Ix, now: Mono) -> bool {
     !members.peer(ix).renewed && has_new_certificate(members, ix, now)
 }
 
+/// Returns `true` if neighbours may lack a member's renewed certificate, which no push carries.
+pub(crate) fn has_new_renewal(members: &Membership, ix: Ix, now: Mono) -> bool {
+    members.peer(ix).renewed && has_new_certificate(members, ix, now)
+}
+
 /// Returns `true` if a note was signed recently. Older notes are new only to a joining member.
 pub(crate) fn is_recent(note: &Note, now: Wall) -> bool {
     now.since(note.issued()) < CERTIFICATE_PUSH_WINDOW

@@ -184,8 +184,10 @@ impl Shared {
     }
 
     /// Returns `true` if most members are not live, as if the observer's own link were slow or broken.
+    /// Skippable members do not count, because their silence is expected.
     fn are_most_silent(&self, members: &Membership) -> bool {
-        2 * self.not_live.len() > members.len()
+        let expected = members.non_skippable();
+        2 * self.not_live.len().saturating_sub(members.len() - expected) > expected
     }
 
     fn notify(&mut self, notification: Notification) {
