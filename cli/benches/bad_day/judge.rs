@@ -22,7 +22,7 @@ const SETTLING: Duration = Duration::from_secs(60);
 const IDLE_TRAFFIC: u64 = 500;
 /// The time over which a [`Level`] is measured.
 const WINDOW: Duration = Duration::from_secs(10);
-/// The end of each calm, in which one member broadcasts in each second. The last has 2 s to spare.
+/// The end of each calm, in which one member broadcasts in each second.
 pub(crate) const ROLL_CALL: Duration = Duration::from_secs(MEMBERS as u64 + 2);
 /// The time in which the lossy host must drain. R38 allows this long for its check alone.
 pub(crate) const SELF_DRAIN: Duration = Duration::from_secs(28);

@@ -323,11 +323,12 @@ impl<K: Ord + Clone, T: Ord + Copy> Queues<K, T> {
             (history.waited, history.latency) = (waited, age);
             history.admitted = entered + waited;
             history.completed += 1;
-            if now < history.standing_until {
-                queue.kept_until = Some(now + (age - waited));
-            }
         } else if blames_wait && history.standing_until <= now {
             history.standing_until = now + waited * QUEUE_STANDING_FACTOR;
+        }
+
+        if now < history.standing_until {
+            queue.kept_until = queue.kept_until.max(Some(now + (age - waited)));
         }
     }
 
