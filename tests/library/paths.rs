@@ -343,6 +343,21 @@ fn transfers_that_fill_a_deep_queue_get_nobody_reported_down() {
     }
 }
 
+/// Each link's share of a round trip is a fraction of a packet.
+#[test]
+fn many_transfers_fill_a_narrow_link() {
+    for (mbit, peers) in [(0.256, 16), (0.512, 32)] {
+        let mut cluster = Cluster::start(Path { mbit, queue_ms: 2000, ..WIDE }, peers);
+        (1..=peers).for_each(|peer| cluster.send(Work::Messages, 0, peer));
+
+        cluster.throughput(20);
+        let used = cluster.throughput(60) / (mbit / 8.0) * 100.0;
+        let latency = cluster.latency();
+        println!("{peers} links: {used:.0} %, {latency:?}");
+        assert!(used >= 80.0 && latency <= MILLISECOND * 400, "{used:.0} %, {latency:?}");
+    }
+}
+
 #[test]
 fn ten_transfers_keep_the_deep_queue_of_a_narrow_link_short() {
     for (work, is_outgoing) in [(Work::Stream, true), (Work::Stream, false), (Work::Messages, true)]

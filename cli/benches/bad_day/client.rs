@@ -29,6 +29,11 @@ pub(crate) fn steady_reads() -> u32 {
     capacity() / 9
 }
 
+/// Returns the time between two broadcasts of the steady load: a second at 2 Mbit/s.
+pub(crate) fn steady_broadcast_interval() -> Duration {
+    Duration::from_secs(61) / uplink_values()
+}
+
 pub(crate) struct Client<D> {
     pub(crate) deployment: D,
     pub(crate) history: History,
@@ -44,6 +49,9 @@ pub(crate) struct Client<D> {
     unread: Vec<usize>,
     writes: Pace,
     reads: Pace,
+    broadcasts: Pace,
+    /// The member whose turn it is to broadcast.
+    author: usize,
 }
 
 impl<D: Deployment> Client<D> {
@@ -60,6 +68,8 @@ impl<D: Deployment> Client<D> {
             unread: Vec::new(),
             writes: Pace::STOPPED,
             reads: Pace::STOPPED,
+            broadcasts: Pace::STOPPED,
+            author: 0,
         }
     }
 
@@ -71,6 +81,11 @@ impl<D: Deployment> Client<D> {
     pub(crate) fn set_load(&mut self, reads_per_second: u32) {
         self.writes = Pace::new(capacity() / 27, self.now());
         self.reads = Pace::new(reads_per_second, self.now());
+    }
+
+    /// Makes the members broadcast in turn.
+    pub(crate) fn set_broadcast_interval(&mut self, interval: Duration) {
+        self.broadcasts = Pace { interval, next: self.now() };
     }
 
     pub(crate) fn stop_load(&mut self) {
@@ -137,8 +152,12 @@ impl<D: Deployment> Client<D> {
             while self.reads.poll(now) {
                 self.read();
             }
+            while self.broadcasts.poll(now) {
+                self.broadcast();
+            }
 
-            let next = deadline.min(self.writes.next).min(self.reads.next);
+            let next =
+                deadline.min(self.writes.next).min(self.reads.next).min(self.broadcasts.next);
             if let Some((member, output)) = self.deployment.receive(next) {
                 self.handle(member, output);
             }
@@ -156,6 +175,13 @@ impl<D: Deployment> Client<D> {
         if let Some(key) = self.unread.pop().or(random) {
             self.call(key, false, key.to_string());
         }
+    }
+
+    fn broadcast(&mut self) {
+        if self.is_serving(self.author) {
+            self.deployment.send(self.author, Input::Broadcast);
+        }
+        self.author = (self.author + 1) % MEMBERS;
     }
 
     fn call(&mut self, key: usize, is_write: bool, command: String) {

@@ -2,10 +2,10 @@
 
 use crate::{
     cache::SETTLING_TIME,
-    client::{Client, capacity, steady_reads},
+    client::{Client, capacity, steady_broadcast_interval, steady_reads},
     deployment::{Barrier, CERTIFICATE_LIFETIME, Deployment, EDGE_SITE, MEMBERS},
     history::{History, Kind, Phase},
-    judge::{RECOVERY, SELF_DRAIN, calm},
+    judge::{RECOVERY, ROLL_CALL, SELF_DRAIN, calm},
     member::Input,
 };
 use ifrit::{Event, Problem};
@@ -68,7 +68,11 @@ impl<D: Deployment> Day<D> {
 
         run(self);
         self.client.history.phases.push(Phase { kind, period: start..self.client.now() });
-        self.client.run_for(calm(kind));
+        self.client.run_for(calm(kind) - ROLL_CALL);
+
+        self.client.set_broadcast_interval(Duration::from_secs(1));
+        self.client.run_for(ROLL_CALL);
+        self.client.set_broadcast_interval(steady_broadcast_interval());
     }
 
     /// Waits for a condition, and records a failed step unless it holds within `limit`.
@@ -85,6 +89,7 @@ impl<D: Deployment> Day<D> {
         }
 
         self.client.set_load(steady_reads());
+        self.client.set_broadcast_interval(steady_broadcast_interval());
         self.client.run_for(RECOVERY);
     }
 

@@ -16,7 +16,7 @@ pub(crate) const BACKBONE: Path = Path { round_trip: Duration::from_millis(40), 
 pub(crate) const EDGE_PATH: Path = Path { round_trip: Duration::from_millis(100), loss: 0.005 };
 /// The environment variable `UPLINK` sets the rate in kbit/s. No other link is limited.
 pub(crate) static EDGE_UPLINK: LazyLock<Capacity> = LazyLock::new(|| {
-    let kbit: u64 = env::var("UPLINK").map_or(2000, |it| it.parse().expect("UPLINK is a number"));
+    let kbit: u64 = env::var("UPLINK").map_or(512, |it| it.parse().expect("UPLINK is a number"));
     Capacity { rate: kbit * 1000 / 8, queue: Duration::from_secs(2) }
 });
 

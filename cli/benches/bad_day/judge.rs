@@ -7,9 +7,8 @@
 
 use crate::{
     client::uplink_values,
-    deployment::{EDGE_SITE, uses_uplink},
+    deployment::{EDGE_SITE, MEMBERS, uses_uplink},
     history::{Call, History, Kind, Outcome, Phase, latencies, percentile},
-    member::BROADCAST_INTERVAL,
 };
 use ifrit::Event;
 use std::{collections::BTreeSet, ops::Range, time::Duration};
@@ -23,6 +22,8 @@ const SETTLING: Duration = Duration::from_secs(60);
 const IDLE_TRAFFIC: u64 = 500;
 /// The time over which a [`Level`] is measured.
 const WINDOW: Duration = Duration::from_secs(10);
+/// The end of each calm, in which one member broadcasts in each second.
+pub(crate) const ROLL_CALL: Duration = Duration::from_secs(MEMBERS as u64 + 2);
 /// The time in which the lossy host must drain. R38 allows this long for its check alone.
 pub(crate) const SELF_DRAIN: Duration = Duration::from_secs(28);
 /// The end of the overload, in which the calls that are not shed must keep succeeding.
@@ -178,7 +179,7 @@ fn shortfall(phase: &Phase, history: &History) -> Option<String> {
 /// Checks that each member that was serving after a phase has then received a broadcast of every other.
 fn silence(phase: &Phase, history: &History) -> Option<String> {
     let end = phase.period.end + calm(phase.kind);
-    let window = end - BROADCAST_INTERVAL - Duration::from_secs(2)..end;
+    let window = end - ROLL_CALL..end;
     let delivered = history.broadcasts.iter().filter(|(at, ..)| window.contains(at));
     let pairs = BTreeSet::from_iter(delivered.map(|(_, to, from)| (history.member(*from), *to)));
 

@@ -16,13 +16,13 @@ use tokio::{
 
 /// Capacity of the queues to and from a member. It exceeds the number of calls that can be pending.
 pub(crate) const QUEUE: usize = 1 << 16;
-/// Interval between each member's broadcasts, of which the cluster thus sends one a second.
-pub(crate) const BROADCAST_INTERVAL: Duration = Duration::from_secs(12);
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Input {
     /// A command for the cache: `KEY=VALUE` or `KEY`.
     Call { number: usize, command: String },
+    /// Broadcasts as much as a list of invalidated keys would take.
+    Broadcast,
     /// Starts or stops accusing peers falsely.
     Lie(bool),
     /// Makes the cache's handlers wait for this long.
@@ -87,7 +87,6 @@ pub(crate) async fn serve(
     tokio::spawn(report_events(cache.me.clone(), output.clone()));
     tokio::spawn(report_traffic(cache.me.clone(), output.clone()));
     tokio::spawn(report_broadcasts(cache.me.clone(), output.clone()));
-    tokio::spawn(broadcast(cache.me.clone()));
 
     let mut attack = None;
     while let Some(input) = inputs.recv().await {
@@ -98,6 +97,10 @@ pub(crate) async fn serve(
                     let response = cache.request(&command).await.into();
                     output(Output::Response { number, response });
                 });
+            }
+            Input::Broadcast => {
+                let me = cache.me.clone();
+                tokio::spawn(async move { me.broadcast(vec![7; 256]).await });
             }
             Input::Lie(true) => {
                 attack = Some(tokio::spawn(accuser::attack(cache.me.clone(), identity())));
@@ -160,12 +163,5 @@ async fn report_broadcasts(me: Client, output: impl Fn(Output)) {
         if let Broadcast::Message { author, .. } = broadcast {
             output(Output::Broadcast(author));
         }
-    }
-}
-
-/// Sends as much as a list of invalidated keys would take.
-async fn broadcast(me: Client) {
-    while me.broadcast(vec![7; 256]).await.is_ok() {
-        sleep(BROADCAST_INTERVAL).await;
     }
 }

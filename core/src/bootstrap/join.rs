@@ -251,14 +251,22 @@ impl Bootstrap {
     }
 
     /// Returns `true` if the join may wait for a silent member that nobody accuses.
-    pub(crate) fn may_await_unaccused(&self, params: &Params, now: Mono) -> bool {
-        // The first members to return after an outage have had no time to accuse the others.
-        let is_after_outage = self.has_saved_view && !self.has_enough_contacts();
+    pub(crate) fn may_await_unaccused(
+        &self,
+        are_most_silent: bool,
+        params: &Params,
+        now: Mono,
+    ) -> bool {
+        let is_late = |since: Mono| now > since + params.stretch(params.patience);
+
+        // The first members to return after an outage have had no time to accuse the others, but have
+        // been dialling them since their start.
+        if self.has_saved_view && !self.has_enough_contacts() {
+            return !is_late(self.started);
+        }
 
         // An attacker that has delayed the sync must not add a second wait by hiding an accusation.
-        let is_late =
-            self.first_synced.is_some_and(|at| now > at + params.stretch(params.patience));
-        !is_after_outage && !is_late
+        are_most_silent || !self.first_synced.is_some_and(is_late)
     }
 
     /// Returns `true` if the view has been synced with enough contacts to be trusted. That takes

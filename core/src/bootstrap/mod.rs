@@ -53,6 +53,7 @@ pub(crate) struct Bootstrap {
     first_linked: Option<Mono>,
     /// Time since which the CA or the operator has stated that there are no other members.
     alone_since: Option<Mono>,
+    started: Mono,
     /// Whether the previous generation left a cluster that had other members.
     has_left_peers: bool,
     /// Whether the previous generation saved other members.
@@ -110,6 +111,7 @@ impl Bootstrap {
             contacts: Contacts::default(),
             pool: None,
             last_sample: None,
+            started: now,
             first_synced: None,
             burst: JoinBurst::default(),
             latest_sync: None,

@@ -224,6 +224,12 @@ impl Certificate {
         }
     }
 
+    /// Returns a test certificate with other bytes, as after a renewal.
+    #[cfg(test)]
+    pub(crate) fn renewed(&self) -> Self {
+        Self { der: [&self.der[..], &[0]].concat().into(), ..self.clone() }
+    }
+
     /// Verifies the signature with the key of the issuing root.
     pub fn verify(&self, root: &Root, verifier: &dyn Verifier) -> bool {
         let issuer = match root.former() {

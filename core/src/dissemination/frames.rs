@@ -16,6 +16,17 @@ fn has_new_certificate(members: &Membership, ix: Ix, now: Mono) -> bool {
     now.since(members.peer(ix).certificate_since) < CERTIFICATE_PUSH_WINDOW
 }
 
+/// Returns `true` if neighbours may not know a member yet. Unlike a renewed certificate, the first is
+/// needed to validate the member's records.
+fn is_newcomer(members: &Membership, ix: Ix, now: Mono) -> bool {
+    !members.peer(ix).renewed && has_new_certificate(members, ix, now)
+}
+
+/// Returns `true` if neighbours may lack a member's renewed certificate, which no push carries.
+pub(crate) fn has_new_renewal(members: &Membership, ix: Ix, now: Mono) -> bool {
+    members.peer(ix).renewed && has_new_certificate(members, ix, now)
+}
+
 /// Returns `true` if a note was signed recently. Older notes are new only to a joining member.
 pub(crate) fn is_recent(note: &Note, now: Wall) -> bool {
     now.since(note.issued()) < CERTIFICATE_PUSH_WINDOW
@@ -59,6 +70,12 @@ pub(crate) fn note(members: &Membership, ix: Ix, now: Mono) -> Vec<u8> {
     Frame::Records(alloc::vec![bundle(members, ix, certificate, true, &[])]).encode()
 }
 
+/// Like [`note`], but without a renewed certificate, which is announced instead.
+pub(crate) fn pushed_note(members: &Membership, ix: Ix, now: Mono) -> Vec<u8> {
+    let certificate = is_newcomer(members, ix, now);
+    Frame::Records(alloc::vec![bundle(members, ix, certificate, true, &[])]).encode()
+}
+
 /// Encodes a frame with an accusation, preceded by the records that it depends on (R7). Records
 /// older than the rebuttal timeout are omitted: all members already have them, and when many
 /// members are down they would make up nearly all of the records.
@@ -71,7 +88,7 @@ pub(crate) fn accusation(
     is_thorough: bool,
     now: Mono,
 ) -> Vec<u8> {
-    let needs_certificate = |ix: Ix| is_thorough || has_new_certificate(members, ix, now);
+    let needs_certificate = |ix: Ix| is_thorough || is_newcomer(members, ix, now);
     let needs_note = |ix: Ix| {
         needs_certificate(ix)
             || now.since(members.peer(ix).note_since) < members.params().rebuttal_timeout
@@ -96,7 +113,7 @@ pub(crate) fn accusation(
         bundles.push(bundle(members, ix, needs_certificate(ix), true, &[]));
     }
     if let Some(ix) = members.ix(&accusation.accused) {
-        let certificate = has_new_certificate(members, ix, now);
+        let certificate = is_newcomer(members, ix, now);
         bundles.push(bundle(members, ix, certificate, needs_note(ix), &[accusation]));
     }
 
@@ -206,4 +223,35 @@ fn requested_accusations<'a>(members: &'a Membership, ix: Ix, want: &Want) -> Ve
         epoch > want.epoch || !known.contains(&accusation_hash(accusation.hash()))
     };
     members.valid_accusations(ix).filter(lacks).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::membership::fixture::{RINGS, accuse, cluster, ix, now, world};
+    use alloc::sync::Arc;
+
+    fn certificates(frame: &[u8]) -> usize {
+        let Ok(Frame::Records(bundles)) = Frame::decode(frame) else { panic!("no records") };
+        bundles.iter().filter_map(|bundle| bundle.certificate).count()
+    }
+
+    #[test]
+    fn r7_pushes_carry_a_first_certificate_but_no_renewed_one() {
+        let cluster = cluster(RINGS);
+        let mut members = world(&cluster);
+        let (member, against) = (ix(&members, 1), accuse(&cluster, 2, 1, 0, 1));
+        let pushed = |members: &Membership, at: Mono| {
+            let frames =
+                [pushed_note(members, member, at), accusation(members, &against, false, at)];
+            frames.map(|frame| certificates(&frame))
+        };
+        assert!(matches!(pushed(&members, Mono(0)), [1, (2..)]));
+
+        let later = now(60_000);
+        let renewed = members.peer(member).certificate.renewed();
+        members.replace_certificate(member, Arc::new(renewed), later);
+        assert_eq!(certificates(&note(&members, member, later.mono)), 1);
+        assert_eq!(pushed(&members, later.mono), [0, 0]);
+    }
 }

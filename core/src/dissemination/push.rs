@@ -41,10 +41,11 @@ impl Push<'_> {
             return;
         }
 
+        if !is_urgent || frames::has_new_renewal(self.members, ix, now.mono) {
+            self.announcements.add(note.id(), from);
+        }
         if is_urgent {
             self.note(ix, from, now.mono);
-        } else {
-            self.announcements.add(note.id(), from);
         }
     }
 
@@ -91,7 +92,7 @@ impl Push<'_> {
     }
 
     fn note(&mut self, ix: Ix, from: Option<MemberId>, now: Mono) {
-        let frame = frames::note(self.members, ix, now);
+        let frame = frames::pushed_note(self.members, ix, now);
         for peer in self.targets(self.members.peer(ix).note.hash(), from) {
             self.out.send(peer, Lane::Urgent, frame.clone());
         }
@@ -100,7 +101,7 @@ impl Push<'_> {
     /// Pushes an accusation together with the records it depends on.
     fn accusation(&mut self, accusation: &Accusation, now: Mono) {
         let frame = frames::accusation(self.members, accusation, false, now);
-        let to = self.targets(accusation.hash(), None);
+        let mut to = self.targets(accusation.hash(), None);
 
         // The accused must hear of the accusation to rebut it (R4). The accuser may have no link to
         // it, so some of the members that have such a link forward the accusation.
@@ -109,7 +110,7 @@ impl Push<'_> {
             let chance = self.rng.below(self.monitor.neighbours().len().max(1) as u64);
             let fan_out = self.members.params().fan_out as u64;
             if chance < 2 * fan_out {
-                self.send_to_accused(accusation, now);
+                to.push(accused);
             }
         }
 

@@ -183,6 +183,13 @@ impl Shared {
         self.crowded_at.is_some_and(|at| ctx.now.mono < at + memory)
     }
 
+    /// Returns `true` if most members are not live, as if the observer's own link were slow or broken.
+    /// Skippable members do not count, because their silence is expected.
+    fn are_most_silent(&self, members: &Membership) -> bool {
+        let expected = members.non_skippable();
+        2 * self.not_live.len().saturating_sub(members.len() - expected) > expected
+    }
+
     fn notify(&mut self, notification: Notification) {
         self.notifications.push(notification);
     }
@@ -340,6 +347,10 @@ impl Liveness {
     pub(crate) fn awaited(&self, members: &Membership) -> impl Iterator<Item = &MemberId> {
         let is_present = |id: &&_| members.by_id(id).is_some_and(|peer| !peer.note.leaving());
         self.not_live().iter().filter(is_present)
+    }
+
+    pub(crate) fn are_most_silent(&self, members: &Membership) -> bool {
+        self.shared.are_most_silent(members)
     }
 
     /// Returns the members that have neither passed nor failed their first check, and are not

@@ -63,6 +63,8 @@ struct LivenessCheck {
     schedule: Schedule,
     outstanding: Vec<Matched>,
     rounds_sent: u8,
+    /// Whether the member has been neither up nor down so far.
+    is_first: bool,
     /// The probes that were answered.
     answered: Vec<Matched>,
 }
@@ -139,6 +141,7 @@ impl Prober {
             schedule: Schedule::new(at),
             outstanding: Vec::new(),
             rounds_sent: 0,
+            is_first: false,
             answered: Vec::new(),
         });
     }
@@ -147,6 +150,12 @@ impl Prober {
     pub(super) fn crowd(&mut self) {
         if let Some(check) = &mut self.check {
             check.schedule.crowd_if(true);
+        }
+    }
+
+    pub(super) fn mark_as_first(&mut self) {
+        if let Some(check) = &mut self.check {
+            check.is_first = true;
         }
     }
 
@@ -227,6 +236,12 @@ impl Prober {
         // A decisive check skips no round, because it has waited for its whole budget (R11).
         let is_decisive = check.accusation.is_some();
         if !is_decisive && !self.rounds.has(1, limit(2, params), now) {
+            return;
+        }
+
+        // If most answers are missing, they are probably late. Further probes would delay them more (R9).
+        let is_repetition = (1..TRAIN_ROUNDS - 1).contains(&check.schedule.latest_round());
+        if is_repetition && check.is_first && !is_decisive && shared.are_most_silent(ctx.members) {
             return;
         }
 

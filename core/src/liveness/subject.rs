@@ -458,6 +458,8 @@ impl Subject {
         // Members often return together, and nothing waits for such a check to fail.
         if self.verdict == Verdict::Down {
             self.prober.crowd();
+        } else if self.verdict == Verdict::Remembered {
+            self.prober.mark_as_first();
         }
 
         // An accusation that is still valid also causes the next check (R12).

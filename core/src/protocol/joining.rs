@@ -103,7 +103,8 @@ impl Protocol {
     /// nobody accuses it. Its answer is then more likely late than lost.
     fn awaits_late_answer(&self, now: Mono) -> bool {
         let members = &self.membership;
-        let may_wait = self.bootstrap.may_await_unaccused(members.params(), now);
+        let are_most_silent = self.liveness.are_most_silent(members);
+        let may_wait = self.bootstrap.may_await_unaccused(are_most_silent, members.params(), now);
         let is_unaccused =
             |id| may_wait && members.ix(id).is_some_and(|ix| members.suspicion(ix).is_none());
         let is_contact = |id| self.links.contains(id) && self.bootstrap.is_synced(id);

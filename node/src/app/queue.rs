@@ -7,8 +7,8 @@
 //! Under lasting overload, that order would start every request just before its deadline. So once
 //! an entry has waited in vain, the queue is *standing* for that entry's peer. It then serves that
 //! peer's newest entry first, and sheds new entries after an eighth of their time. This lasts for
-//! [eight times](QUEUE_STANDING_FACTOR) the vain wait, or until the queue is idle. Nothing extends
-//! it.
+//! [eight times](QUEUE_STANDING_FACTOR) the vain wait, or until the queue has been idle for as long
+//! as an entry takes. Nothing extends it.
 //!
 //! A wait was in vain if the entry is shed, times out or is cancelled, although it was no faster
 //! than its peer's latest success. An entry that is merely less patient than the others says
@@ -72,6 +72,11 @@ pub(super) struct Queues<K, T> {
     changed: BTreeSet<K>,
     /// Whether several peers share each queue, which therefore keeps a [reserve](Queue::reserve).
     is_shared: bool,
+    /// Whether the entries are responses. None is shed early, because its handler has run. A
+    /// standing queue [refuses further requests](Queues::is_shedding) instead.
+    holds_responses: bool,
+    /// The queues that have become idle while they were standing, by the time at which they are dropped.
+    idle: BTreeSet<(Mono, K)>,
 }
 
 #[derive(Debug)]
@@ -103,6 +108,9 @@ struct Queue<T> {
     /// The part of that cost that blocks other peers.
     blocking: Usage<MemberId>,
     histories: BTreeMap<MemberId, History>,
+    /// The time until which the queue outlasts its last entry. An overloaded queue with few, slow
+    /// entries is now and then idle by chance.
+    kept_until: Option<Mono>,
 }
 
 /// What has become of one peer's earlier entries.
@@ -127,7 +135,12 @@ impl<T: Ord + Copy> Queue<T> {
             held: Usage::default(),
             blocking: Usage::default(),
             histories: BTreeMap::new(),
+            kept_until: None,
         }
+    }
+
+    fn is_idle(&self) -> bool {
+        self.waiting.is_empty() && self.held.total() == 0
     }
 
     fn is_standing(&self, peer: &MemberId, at: Mono) -> bool {
@@ -185,6 +198,8 @@ impl<K, T> Default for Queues<K, T> {
             deadlines: BTreeSet::new(),
             changed: BTreeSet::new(),
             is_shared: false,
+            holds_responses: false,
+            idle: BTreeSet::new(),
         }
     }
 }
@@ -192,6 +207,10 @@ impl<K, T> Default for Queues<K, T> {
 impl<K: Ord + Clone, T: Ord + Copy> Queues<K, T> {
     pub(super) fn shared() -> Self {
         Self { is_shared: true, ..Self::default() }
+    }
+
+    pub(super) fn for_responses() -> Self {
+        Self { holds_responses: true, ..Self::default() }
     }
 
     /// Adds an entry. Returns `true` if it is admitted at once. Otherwise it waits until
@@ -206,6 +225,8 @@ impl<K: Ord + Clone, T: Ord + Copy> Queues<K, T> {
         capacity: usize,
         now: Mono,
     ) -> bool {
+        self.drop_idle(now);
+
         let Claim { peer, cost, deadline } = claim;
         let queue = self.queues.entry(key.clone()).or_insert_with(Queue::new);
         let is_admitted =
@@ -217,7 +238,8 @@ impl<K: Ord + Clone, T: Ord + Copy> Queues<K, T> {
             State::Admitted { waited: Duration::ZERO, blocks_others: true }
         } else {
             let late = now + (deadline.since(now) - margin(&claim, now));
-            let until = queue.early_deadline(&claim, now).unwrap_or(late);
+            let early = queue.early_deadline(&claim, now).filter(|_| !self.holds_responses);
+            let until = early.unwrap_or(late);
 
             queue.waiting.push(peer, id);
             self.deadlines.insert((until, id));
@@ -235,6 +257,8 @@ impl<K: Ord + Clone, T: Ord + Copy> Queues<K, T> {
         now: Mono,
         mut capacity: impl FnMut(&K) -> usize,
     ) -> Option<(T, Verdict)> {
+        self.drop_idle(now);
+
         if let Some(&(_, id)) = self.deadlines.first().filter(|(at, _)| *at <= now) {
             self.exit(id, Exit::Abandoned, now);
             return Some((id, Verdict::Shed));
@@ -302,6 +326,10 @@ impl<K: Ord + Clone, T: Ord + Copy> Queues<K, T> {
         } else if blames_wait && history.standing_until <= now {
             history.standing_until = now + waited * QUEUE_STANDING_FACTOR;
         }
+
+        if now < history.standing_until {
+            queue.kept_until = queue.kept_until.max(Some(now + (age - waited)));
+        }
     }
 
     /// Removes an entry without recording an outcome.
@@ -320,10 +348,22 @@ impl<K: Ord + Clone, T: Ord + Copy> Queues<K, T> {
             }
         }
 
-        if queue.waiting.is_empty() && queue.held.total() == 0 {
-            self.queues.remove(&key);
-        } else {
-            self.on_changed(&key);
+        match queue.kept_until {
+            _ if !queue.is_idle() => self.on_changed(&key),
+            Some(until) => _ = self.idle.insert((until, key)),
+            None => _ = self.queues.remove(&key),
+        }
+    }
+
+    /// Drops the queues that have been idle for long enough, and with them their histories.
+    fn drop_idle(&mut self, now: Mono) {
+        while self.idle.first().is_some_and(|(until, _)| *until <= now)
+            && let Some((until, key)) = self.idle.pop_first()
+        {
+            if self.queues.get(&key).is_some_and(|it| it.is_idle() && it.kept_until == Some(until))
+            {
+                self.queues.remove(&key);
+            }
         }
     }
 
@@ -364,7 +404,7 @@ impl<K: Ord + Clone, T: Ord + Copy> Queues<K, T> {
         self.queues.get(key).is_some_and(|queue| !queue.waiting.is_empty())
     }
 
-    /// Returns `true` if an entry for `claim` would have to wait, and would be shed early.
+    /// Returns `true` if an entry for `claim` would have to wait behind another in a standing queue.
     pub(super) fn is_shedding(&self, key: &K, claim: &Claim, now: Mono) -> bool {
         self.queues.get(key).is_some_and(|queue| {
             !queue.waiting.is_empty() && queue.early_deadline(claim, now).is_some()

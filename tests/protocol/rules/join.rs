@@ -10,6 +10,7 @@ use ifrit_core::{
 };
 use ifrit_sim::{
     Setup, World,
+    app::Capacity,
     wire::{Bundle, announce, read_records, redirect, want},
     world::{
         AdversaryCtx, Interceptor, Latency, Message, Observation, ProcessInit, StateMachine,
@@ -668,6 +669,25 @@ fn r9_newcomer_on_a_slow_path_sees_all_members_live_when_it_joins() {
         assert!(world.run_until_condition(s(60), has_joined).is_some());
 
         assert_eq!(world.member(newcomer).view().live(), 13, "{round_trip_ms} ms");
+    }
+}
+
+#[test]
+fn r9_site_behind_a_narrow_uplink_sees_the_others_when_it_has_rejoined() {
+    let mut world = converged(12, 7, 1);
+    let site = [8, 9, 10, 11];
+    world.add_site(&site, Some(Capacity { rate: 64_000, queue: s(2) }), None);
+    world.run_for(s(20));
+
+    site.iter().for_each(|member| world.crash(*member));
+    world.run_for(s(40));
+    site.iter().for_each(|member| world.start(*member));
+
+    let has_joined = |world: &World| site.iter().any(|it| world.member(*it).view().joined());
+    assert!(world.run_until_condition(s(10), has_joined).is_some());
+
+    for member in site.map(|it| world.member(it)).iter().filter(|it| it.view().joined()) {
+        assert_eq!(member.view().live(), 12);
     }
 }
 

@@ -91,10 +91,30 @@ fn queue_stands_only_for_the_peer_that_waited_in_vain() {
 }
 
 #[test]
-fn idle_queue_forgets_that_it_stood() {
+fn queue_forgets_that_it_stood_once_it_has_been_idle_for_as_long_as_an_entry_takes() {
     let mut permits = Permits::standing();
     permits.exit(0, Exit::Done);
-    assert!(permits.queues.queues.is_empty() && permits.queues.entries.is_empty());
+
+    permits.after(699);
+    assert!(permits.enter(ALICE, 2) && !permits.enter(ALICE, 3));
+    assert_eq!(permits.after(100), [(3, Verdict::Shed)]);
+    permits.exit(2, Exit::Done);
+
+    permits.after(100);
+    let Queues { queues, entries, idle, .. } = permits.queues;
+    assert!(queues.is_empty() && entries.is_empty() && idle.is_empty());
+}
+
+#[test]
+fn standing_queue_keeps_its_responses_and_refuses_requests() {
+    let mut permits = Permits::standing();
+    permits.queues.holds_responses = true;
+    permits.enter(ALICE, 2);
+
+    let claim = Claim { peer: ALICE, cost: 1, deadline: permits.now + TIMEOUT };
+    assert!(permits.queues.is_shedding(&(), &claim, permits.now));
+    assert_eq!(permits.after(600), []);
+    assert_eq!(permits.exit(0, Exit::Done), Some(2));
 }
 
 #[test]

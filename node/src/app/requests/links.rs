@@ -45,6 +45,10 @@ impl<T> Default for LinkQueues<T> {
 }
 
 impl<T: Ord + Copy> LinkQueues<T> {
+    pub(super) fn for_responses() -> Self {
+        Self { queues: Queues::for_responses(), ..Self::default() }
+    }
+
     /// Returns `true` if a body of `len` bytes may be sent at once. Otherwise it waits until
     /// [`LinkQueues::next`] or [`LinkQueues::on_idle`] returns it.
     pub(super) fn enter(
@@ -103,7 +107,7 @@ impl<T: Ord + Copy> LinkQueues<T> {
         self.queues.exit(id, exit, now);
     }
 
-    /// Returns `true` if a further body of the flow, of either size, could be shed early.
+    /// Returns `true` if a further body of the flow, of either size, could meet a standing queue.
     pub(super) fn is_shedding(
         &self,
         peer: MemberId,

@@ -11,12 +11,16 @@ const NOISE_MINIMUM: f64 = 0.001;
 const DRAIN_FACTOR: f64 = 0.9;
 /// Jitter exaggerates the growth, so such a cut at most halves the window.
 const DRAIN_FACTOR_MIN: f64 = 0.5;
+/// Bytes per second that a fast path carries: 2 Mbit/s, or two packets in 10 ms.
+const FAST_RATE: f64 = 250_000.0;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Delay {
     /// The average over about a sixth of a round trip.
     pub(super) current: f64,
     pub(super) shortest: f64,
+    /// The bytes and the round trip of the acknowledgement that has shown the highest rate.
+    best_burst: (f64, f64),
     latest: f64,
     /// The average difference between consecutive round trips.
     jitter: f64,
@@ -26,7 +30,14 @@ pub(super) struct Delay {
 
 impl Delay {
     pub(super) fn new(first: f64) -> Self {
-        Self { current: first, shortest: first, latest: first, jitter: 0.0, low: first }
+        Self {
+            current: first,
+            shortest: first,
+            best_burst: (0.0, f64::INFINITY),
+            latest: first,
+            jitter: 0.0,
+            low: first,
+        }
     }
 
     /// Adds the round trip of this `part` of the bytes in flight.
@@ -40,6 +51,24 @@ impl Delay {
         if is_after_cut {
             self.low = self.low.min(self.current);
         }
+    }
+
+    /// Adds the round trip of `bytes` that were sent together.
+    pub(super) fn add_burst(&mut self, bytes: f64, round_trip: f64) {
+        if bytes / (round_trip - self.shortest) > self.rate() {
+            self.best_burst = (bytes, round_trip);
+        }
+    }
+
+    /// Returns the bytes per second that the path has been seen to carry, from the time that a burst
+    /// adds to the round trip. This describes only the direction in which the link sends.
+    pub(super) fn rate(&self) -> f64 {
+        let (bytes, round_trip) = self.best_burst;
+        bytes / (round_trip - self.shortest)
+    }
+
+    pub(super) fn is_fast(&self) -> bool {
+        self.rate() >= FAST_RATE
     }
 
     pub(super) fn on_cut(&mut self) {

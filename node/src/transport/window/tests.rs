@@ -27,7 +27,8 @@ impl Link {
         self.now = sent + Duration::from_millis(ms);
 
         let wall = Wall::UNIX_EPOCH + (self.now - self.start);
-        self.window.on_ack(self.now, wall, Ack { sent, bytes: self.window.size(), in_flight: 0 });
+        let bytes = self.window.size();
+        self.window.on_ack(self.now, wall, Ack { sent, bytes, burst: bytes, in_flight: 0 });
         self.window.size()
     }
 
@@ -53,6 +54,37 @@ fn foreign_delay_is_tested_again_in_the_next_minute() {
 
     let is_cut = |_: &u32| link.window.size() > link.round(1000);
     assert_eq!(Vec::from_iter((0..80).filter(is_cut)), [0, 1, 2, 3, 59, 60, 61, 62]);
+}
+
+#[test]
+fn foreign_delay_is_forgotten_once_it_has_ended() {
+    let mut link = Link::new();
+    (0..6).for_each(|_| _ = link.round(1000));
+    (0..6).for_each(|_| _ = link.round(100));
+
+    // A cut for growth would leave at least half.
+    let before = link.window.size();
+    assert!(link.round(1000) < before / 4);
+}
+
+#[test]
+fn narrow_window_pauses_after_whole_packets_only_while_there_is_a_queue() {
+    let mut link = Link::new();
+    (0..3).for_each(|_| _ = link.round(3000));
+    assert_eq!(link.window.batch(), Some(2 * PAYLOAD));
+
+    let mut pause_after = |ms| {
+        let sent = link.now + Duration::from_micros(1);
+        link.now = sent + Duration::from_millis(ms);
+        let ack = Ack { sent, bytes: 2 * PAYLOAD, burst: 2 * PAYLOAD, in_flight: 0 };
+        link.window.on_ack(link.now, Wall::UNIX_EPOCH, ack);
+
+        let pause = link.window.resumes_at(link.now).map(|at| at - link.now);
+        link.now += pause.unwrap_or_default();
+        pause
+    };
+    assert!(pause_after(250).is_some_and(|pause| pause > Duration::from_millis(500)));
+    assert_eq!(pause_after(100), None);
 }
 
 #[test]
