@@ -225,10 +225,11 @@ impl Dialer {
     /// Returns `true` if maintenance waits because a member's responses are late, or have long been
     /// (R25). Handshakes would keep a full queue full, and would time out in it.
     fn waits_for_path(&self, member: &MemberId, members: &Membership, now: Mono) -> bool {
-        // All paths through a link recover at once, so each pair of members has its own offset.
+        // All paths through a link recover at once, so each pair of members has its own offset. Those
+        // of its two ends add up to the whole recovery, so they rarely dial each other together.
         let recovery = members.paths().recovery(member);
-        let half = recovery.end.since(recovery.start) / 2;
-        let offset = half * u32::from(member.0[5].wrapping_sub(self.me.0[5])) / 256;
+        let span = recovery.end.since(recovery.start);
+        let offset = span * u32::from(member.0[5].wrapping_sub(self.me.0[5])) / 256;
 
         match members.paths().late_since(member, now) {
             // A path that is always late gets a rare round.

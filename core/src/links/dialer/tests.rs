@@ -2,7 +2,10 @@
 
 use super::*;
 use crate::{
-    membership::fixture::{DummySigner, RINGS, certificate, cluster, id, note_fields, now, world},
+    membership::{
+        fixture::{DummySigner, RINGS, certificate, cluster, id, note_fields, now, world},
+        paths::Response,
+    },
     records::note::NoteFields,
 };
 use alloc::{sync::Arc, vec};
@@ -120,6 +123,24 @@ fn r24_silent_address_delays_the_next_only_briefly() {
     harness.run(2_000, |_| {});
     assert_eq!(harness.cancelled, [8_000]);
     assert_eq!(harness.failures(), [(8_000, LinkError::TimedOut)]);
+}
+
+#[test]
+fn r25_the_ends_of_a_pair_share_the_whole_recovery() {
+    let seconds_until_dial = |me: u8| {
+        let mut harness = Harness { dialer: Dialer::new(id(me), true), ..Harness::new(&[1]) };
+        for second in 2..=20 {
+            harness.ms = second * 1_000;
+            let sent = now(harness.ms - 1_000).mono;
+            let response = Response { sent, awaited_since: sent, lost_rounds: 0 };
+            harness.members.on_response(id(PEER), response, now(harness.ms).mono);
+        }
+        harness.run(60_000, Harness::maintain);
+        harness.dials[0].0 / 1_000 - 20
+    };
+
+    // Both ends may dial, so the earlier one determines when the handshake starts.
+    assert_eq!([PEER.wrapping_sub(96), PEER + 96].map(seconds_until_dial), [22, 37]);
 }
 
 #[test]
