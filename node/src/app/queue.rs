@@ -328,7 +328,9 @@ impl<K: Ord + Clone, T: Ord + Copy> Queues<K, T> {
         }
 
         if now < history.standing_until {
-            queue.kept_until = queue.kept_until.max(Some(now + (age - waited)));
+            // An entry that hangs takes its whole timeout, so none counts for more than the latest success.
+            let service_time = (age - waited).min(history.latency - history.waited);
+            queue.kept_until = queue.kept_until.max(Some(now + service_time));
         }
     }
 

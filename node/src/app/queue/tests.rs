@@ -106,6 +106,15 @@ fn queue_forgets_that_it_stood_once_it_has_been_idle_for_as_long_as_an_entry_tak
 }
 
 #[test]
+fn entry_that_hangs_does_not_keep_an_idle_queue_standing() {
+    let mut permits = Permits::standing();
+    permits.exit(0, Exit::Abandoned);
+
+    assert!(permits.enter(ALICE, 2) && !permits.enter(ALICE, 3));
+    assert_eq!(permits.after(600), []);
+}
+
+#[test]
 fn standing_queue_keeps_its_responses_and_refuses_requests() {
     let mut permits = Permits::standing();
     permits.queues.holds_responses = true;
