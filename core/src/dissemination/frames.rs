@@ -22,7 +22,7 @@ fn is_newcomer(members: &Membership, ix: Ix, now: Mono) -> bool {
     !members.peer(ix).renewed && has_new_certificate(members, ix, now)
 }
 
-/// Returns `true` if neighbours may lack a member's renewed certificate, which no push carries.
+/// Returns `true` if neighbours may lack a member's renewed certificate.
 pub(crate) fn has_new_renewal(members: &Membership, ix: Ix, now: Mono) -> bool {
     members.peer(ix).renewed && has_new_certificate(members, ix, now)
 }

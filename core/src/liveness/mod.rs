@@ -207,9 +207,13 @@ impl Shared {
     /// Reserves the start of a liveness check or an audit, and returns the start time (R11). Start
     /// times are assigned in order of arrival.
     fn reserve_start(&mut self, now: Mono) -> Mono {
-        let at = self.starts.ready_at(1, STARTS).max(now);
+        let at = self.backlog_ends(now);
         self.starts.take(1, STARTS, now);
         at
+    }
+
+    fn backlog_ends(&self, now: Mono) -> Mono {
+        self.starts.ready_at(1, STARTS).max(now)
     }
 
     /// Returns `true` if the member has just started: its generation began recently, and after the
@@ -381,7 +385,7 @@ impl Liveness {
     /// Returns the time by which all checks and audits that were requested so far will have
     /// started.
     pub(crate) fn backlog_ends(&self, now: Mono) -> Mono {
-        self.shared.starts.ready_at(1, STARTS).max(now)
+        self.shared.backlog_ends(now)
     }
 
     /// Handles a change to a member's records. `previous` is its note before the change, or `None`

@@ -65,6 +65,9 @@ struct LivenessCheck {
     rounds_sent: u8,
     /// Whether the member has been neither up nor down so far.
     is_first: bool,
+    /// The time by which the first rounds of this check, and of those queued beside it, should have
+    /// been answered.
+    answers_due: Option<Mono>,
     /// The probes that were answered.
     answered: Vec<Matched>,
 }
@@ -142,6 +145,7 @@ impl Prober {
             outstanding: Vec::new(),
             rounds_sent: 0,
             is_first: false,
+            answers_due: None,
             answered: Vec::new(),
         });
     }
@@ -155,7 +159,7 @@ impl Prober {
 
     pub(super) fn mark_as_first(&mut self) {
         if let Some(check) = &mut self.check {
-            check.is_first = true;
+            check.is_first = check.accusation.is_none();
         }
     }
 
@@ -218,10 +222,23 @@ impl Prober {
         let check = self.check.as_mut()?;
         check.schedule.crowd_if(shared.is_crowded(ctx));
 
-        let path_delay = ctx.members.path_delay(&note.id(), ctx.now.mono);
-        match check.schedule.poll(ctx.members.params(), path_delay, ctx.now.mono)? {
+        // While most answers are missing, they are on their way or late. Further probes would only delay
+        // them, so the first train waits until they are due, and then omits all but its last round (R11).
+        let (params, now) = (ctx.members.params(), ctx.now.mono);
+        let holds_back = check.is_first && shared.are_most_silent(ctx.members);
+        if holds_back && check.answers_due.is_some_and(|due| now < due) {
+            check.schedule.postpone(params, now);
+            return None;
+        }
+
+        match check.schedule.poll(params, ctx.members.path_delay(&note.id(), now), now)? {
             Step::Send => {
-                self.send_round(&note.id(), shared, ctx);
+                check.answers_due.get_or_insert(shared.backlog_ends(now) + params.max_round_trip);
+
+                let is_repetition = (1..TRAIN_ROUNDS - 1).contains(&check.schedule.latest_round());
+                if !(holds_back && is_repetition) {
+                    self.send_round(&note.id(), shared, ctx);
+                }
                 None
             }
             Step::Failed => self.check.take().map(|check| Failed(check.accusation)),
@@ -236,12 +253,6 @@ impl Prober {
         // A decisive check skips no round, because it has waited for its whole budget (R11).
         let is_decisive = check.accusation.is_some();
         if !is_decisive && !self.rounds.has(1, limit(2, params), now) {
-            return;
-        }
-
-        // If most answers are missing, they are probably late. Further probes would delay them more (R9).
-        let is_repetition = (1..TRAIN_ROUNDS - 1).contains(&check.schedule.latest_round());
-        if is_repetition && check.is_first && !is_decisive && shared.are_most_silent(ctx.members) {
             return;
         }
 

@@ -11,13 +11,13 @@ use ifrit_core::{
 use ifrit_sim::{
     Setup, World,
     app::Capacity,
-    wire::{Bundle, announce, read_records, redirect, want},
+    wire::{Bundle, announce, read_probe, read_records, redirect, want},
     world::{
         AdversaryCtx, Interceptor, Latency, Message, Observation, ProcessInit, StateMachine,
         spawn_member,
     },
 };
-use std::{any::Any, net::SocketAddr, time::Duration};
+use std::{any::Any, collections::BTreeMap, net::SocketAddr, time::Duration};
 
 #[test]
 fn r9_hundred_members_join_through_one_seed() {
@@ -670,6 +670,38 @@ fn r9_newcomer_on_a_slow_path_sees_all_members_live_when_it_joins() {
 
         assert_eq!(world.member(newcomer).view().live(), 13, "{round_trip_ms} ms");
     }
+}
+
+/// Drops the first few probes to each of some members.
+#[derive(Debug)]
+struct LosesProbes(BTreeMap<[u8; 8], u32>);
+
+impl Interceptor for LosesProbes {
+    fn on_send_packet(&mut self, _: &mut AdversaryCtx<'_>, _: SocketAddr, packet: &[u8]) -> bool {
+        let left = read_probe(packet).and_then(|_| self.0.get_mut(&packet[10..18]));
+        left.filter(|left| **left > 0).map(|left| *left -= 1).is_none()
+    }
+}
+
+#[test]
+fn r9_lost_probes_on_a_long_path_do_not_cost_a_second_train() {
+    let time_to_see_all = |lost: u32| {
+        let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(24, 1).rings(7) });
+        let newcomer = 24;
+        world.run_for(s(15));
+
+        let lossy = (6..12).map(|it| (*world.id(it).0.first_chunk().unwrap(), lost));
+        world.corrupt(newcomer, Box::new(LosesProbes(lossy.collect())));
+        world.net.conditions.member_delay[newcomer] = Duration::from_millis(65);
+        world.set_seeds(newcomer, vec![1, 5]);
+        world.start(newcomer);
+        world
+            .run_until_condition(s(20), |world| world.member(newcomer).view().live() == 25)
+            .unwrap()
+    };
+
+    let (lossless, lossy) = (time_to_see_all(0), time_to_see_all(8));
+    assert!(lossless < lossy && lossy < lossless + s(1) / 2, "{lossless:?}, {lossy:?}");
 }
 
 #[test]
