@@ -7,8 +7,8 @@
 //! Under lasting overload, that order would start every request just before its deadline. So once
 //! an entry has waited in vain, the queue is *standing* for that entry's peer. It then serves that
 //! peer's newest entry first, and sheds new entries after an eighth of their time. This lasts for
-//! [eight times](QUEUE_STANDING_FACTOR) the vain wait, or until the queue has been idle for as long
-//! as an entry takes. Nothing extends it.
+//! [eight times](QUEUE_STANDING_FACTOR) the vain wait, or until the queue has had room to spare for
+//! as long as an entry takes, but at most for an eighth of that entry's time. Nothing extends it.
 //!
 //! A wait was in vain if the entry is shed, times out or is cancelled, although it was no faster
 //! than its peer's latest success. An entry that is merely less patient than the others says
@@ -85,6 +85,9 @@ struct Entry<K> {
     peer: MemberId,
     cost: usize,
     entered: Mono,
+    /// The longest time for which the queue keeps standing after this entry. It is zero if the entry
+    /// has neither waited nor filled the queue.
+    grace: Duration,
     state: State,
 }
 
@@ -108,8 +111,8 @@ struct Queue<T> {
     /// The part of that cost that blocks other peers.
     blocking: Usage<MemberId>,
     histories: BTreeMap<MemberId, History>,
-    /// The time until which the queue outlasts its last entry. An overloaded queue with few, slow
-    /// entries is now and then idle by chance.
+    /// The time until which the queue keeps standing although it has room. An overloaded queue with
+    /// few, slow entries now and then has room by chance.
     kept_until: Option<Mono>,
 }
 
@@ -145,6 +148,13 @@ impl<T: Ord + Copy> Queue<T> {
 
     fn is_standing(&self, peer: &MemberId, at: Mono) -> bool {
         self.histories.get(peer).is_some_and(|history| at < history.standing_until)
+    }
+
+    /// Records that an entry has found room, which may show that the overload is over.
+    fn on_room(&mut self, now: Mono) {
+        if self.kept_until.take_if(|until| *until <= now).is_some() {
+            self.histories.values_mut().for_each(|history| history.standing_until = now);
+        }
     }
 
     /// Returns the time at which an entry that begins to wait now is shed early, unless the queue
@@ -233,6 +243,7 @@ impl<K: Ord + Clone, T: Ord + Copy> Queues<K, T> {
             queue.waiting.is_empty() && queue.has_room(&peer, capacity, self.is_shared);
 
         let state = if is_admitted {
+            queue.on_room(now);
             queue.blocking.add(&peer, cost);
             queue.held.add(&peer, cost);
             State::Admitted { waited: Duration::ZERO, blocks_others: true }
@@ -247,7 +258,10 @@ impl<K: Ord + Clone, T: Ord + Copy> Queues<K, T> {
             State::Waiting { until }
         };
 
-        self.entries.insert(id, Entry { key, peer, cost, entered: now, state });
+        let has_room = is_admitted && queue.has_room(&peer, capacity, self.is_shared);
+        let grace = if has_room { Duration::ZERO } else { margin(&claim, now) };
+
+        self.entries.insert(id, Entry { key, peer, cost, entered: now, grace, state });
         is_admitted
     }
 
@@ -303,7 +317,8 @@ impl<K: Ord + Clone, T: Ord + Copy> Queues<K, T> {
 
     /// Records the outcome that an entry has had for its caller.
     pub(super) fn record(&mut self, id: T, exit: Exit, now: Mono) {
-        let Some(&Entry { ref key, peer, entered, state, .. }) = self.entries.get(&id) else {
+        let Some(&Entry { ref key, peer, entered, grace, state, .. }) = self.entries.get(&id)
+        else {
             return;
         };
         let Some(queue) = self.queues.get_mut(key) else { return };
@@ -328,9 +343,7 @@ impl<K: Ord + Clone, T: Ord + Copy> Queues<K, T> {
         }
 
         if now < history.standing_until {
-            // An entry that hangs takes its whole timeout, so none counts for more than the latest success.
-            let service_time = (age - waited).min(history.latency - history.waited);
-            queue.kept_until = queue.kept_until.max(Some(now + service_time));
+            queue.kept_until = queue.kept_until.max(Some(now + grace.min(age - waited)));
         }
     }
 

@@ -91,26 +91,47 @@ fn queue_stands_only_for_the_peer_that_waited_in_vain() {
 }
 
 #[test]
-fn queue_forgets_that_it_stood_once_it_has_been_idle_for_as_long_as_an_entry_takes() {
+fn idle_queue_stands_for_as_long_as_an_entry_takes() {
     let mut permits = Permits::standing();
     permits.exit(0, Exit::Done);
 
-    permits.after(699);
+    permits.after(99);
     assert!(permits.enter(ALICE, 2) && !permits.enter(ALICE, 3));
-    assert_eq!(permits.after(100), [(3, Verdict::Shed)]);
-    permits.exit(2, Exit::Done);
+    permits.after(30);
+    assert_eq!([2, 3].map(|id| permits.exit(id, Exit::Done)), [Some(3), None]);
 
-    permits.after(100);
+    permits.after(29);
+    assert!(permits.queues.queues[&()].is_standing(&ALICE, permits.now));
+    permits.after(1);
     let Queues { queues, entries, idle, .. } = permits.queues;
     assert!(queues.is_empty() && entries.is_empty() && idle.is_empty());
 }
 
 #[test]
-fn entry_that_hangs_does_not_keep_an_idle_queue_standing() {
-    let mut permits = Permits::standing();
-    permits.exit(0, Exit::Abandoned);
+fn stalled_entry_keeps_an_idle_queue_standing_only_for_its_margin() {
+    for exit in [Exit::Done, Exit::Abandoned] {
+        let mut permits = Permits::standing();
+        permits.exit(0, exit);
 
-    assert!(permits.enter(ALICE, 2) && !permits.enter(ALICE, 3));
+        permits.after(100);
+        assert!(permits.enter(ALICE, 2) && !permits.enter(ALICE, 3));
+        assert_eq!(permits.after(600), []);
+    }
+}
+
+#[test]
+fn light_load_ends_the_standing() {
+    let mut permits = Permits::standing();
+    permits.capacity = 3;
+
+    // The entries overlap, so the queue is never idle.
+    for (previous, id) in [(0, 2), (2, 3), (3, 4), (4, 5)] {
+        assert!(permits.enter(ALICE, id));
+        permits.exit(previous, Exit::Done);
+        permits.after(50);
+    }
+
+    assert_eq!([6, 7, 8].map(|id| permits.enter(ALICE, id)), [true, true, false]);
     assert_eq!(permits.after(600), []);
 }
 
