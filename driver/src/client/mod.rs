@@ -185,9 +185,9 @@ impl Client {
 
     /// Waits up to 30 s for this member to join the cluster.
     ///
-    /// Once the member has joined, its view matches the cluster's. In particular, it does not
-    /// mistake members that crashed earlier for live members. If many members are absent, the join
-    /// takes a few seconds, and may be [unconfirmed](Event::Joined).
+    /// Once the member has joined, it has checked every member that its contacts know. In
+    /// particular, it does not mistake members that crashed earlier for live members. If many
+    /// members are absent, the join takes a few seconds, and may be [unconfirmed](Event::Joined).
     ///
     /// ```no_run
     /// # async fn start(me: ifrit_driver::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -442,7 +442,7 @@ impl Client {
     /// broadcasts arrive late, and authors share it.
     ///
     /// A receiver that cannot keep up gets [`Broadcast::Missed`], and does not slow the author.
-    /// If no neighbour fetches a backlog for the detection bound (23 s by default), the call stops
+    /// If no neighbour fetches a backlog for the detection bound (25.6 s by default), the call stops
     /// waiting for it.
     ///
     /// # Restarts and crashes

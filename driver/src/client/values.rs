@@ -204,7 +204,7 @@ impl Values<'_> {
     ///
     /// The wait does not cover members that started at the same time as this member, or later. It
     /// lasts at most for the cluster's *detection bound*, the time that the rings need to detect a
-    /// crash (23 s among 1,000 members on a LAN).
+    /// crash (25.6 s among 1,000 members on a LAN).
     ///
     /// Returns immediately if this member has joined and sees no other live member.
     pub async fn complete(self) -> Result<(), Stopped> {

@@ -174,9 +174,10 @@ impl<R: Runtime> Builder<R> {
     /// Joins an *open cluster*, which needs only a shared secret instead of a CA, but has **none of
     /// the guarantees against attackers.**
     ///
-    /// The `secret` comes from `ifrit ca init --open` or
-    /// [`create_open_cluster`](crate::enrol::create_open_cluster). Anyone who has it can add
-    /// members. With a [`Builder::data_dir`], the member keeps its identity across restarts.
+    /// The `secret` comes from `ifrit ca init --open`, or from
+    /// [`create_open_cluster`](crate::enrol::create_open_cluster) in the crate `ifrit-driver`.
+    /// Anyone who has it can add members. With a [`Builder::data_dir`], the member keeps its
+    /// identity across restarts.
     pub fn open_cluster(mut self, secret: impl Into<Vec<u8>>) -> Self {
         self.source.join_method = Some(JoinMethod::Open(secret.into()));
         self
