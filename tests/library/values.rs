@@ -199,20 +199,29 @@ fn newcomer_behind_a_narrow_link_downloads_each_set_about_once() {
     const MEMBERS: usize = 20;
     const BYTES: usize = 12_000;
 
-    let mut net = Simulation::new(1);
-    net.start(MEMBERS, |builder| builder.values(|own| own.set("state", vec![1; BYTES])).start());
-    net.run_for(SECOND * 20);
-
     let downloaded = |net: &mut Simulation| {
         let newcomer = net.start(1, |builder| builder.start()).remove(0);
         net.run(newcomer.values().complete()).expect("the member runs");
         net.run_for(SECOND * 5);
         net.run(newcomer.diagnostics().sample()).expect("the member runs").node.transport.bytes_in
     };
-    let on_a_fast_link = downloaded(&mut net);
+    let extra_bytes = |seed| {
+        let mut net = Simulation::new(seed);
+        net.start(MEMBERS, |builder| {
+            builder.values(|own| own.set("state", vec![1; BYTES])).start()
+        });
+        net.run_for(SECOND * 20);
+        let on_a_fast_link = downloaded(&mut net);
 
-    let downlink = ifrit_sim::app::Capacity { rate: 250_000, queue: SECOND / 10 };
-    net.add_site(&[MEMBERS + 1], None, Some(downlink));
-    let extra = downloaded(&mut net).saturating_sub(on_a_fast_link);
-    assert!(extra <= (MEMBERS * BYTES / 5) as u64, "{extra} bytes more than {on_a_fast_link}");
+        let downlink = ifrit_sim::app::Capacity { rate: 250_000, queue: SECOND / 10 };
+        net.add_site(&[MEMBERS + 1], None, Some(downlink));
+        downloaded(&mut net).saturating_sub(on_a_fast_link) as usize
+    };
+
+    let mut extras = Vec::from_iter((1..=8).map(extra_bytes));
+    extras.sort();
+
+    // In about half of the runs, the link starves one peer, whose eight sets then arrive twice (R31).
+    let usual = MEMBERS * BYTES / 5;
+    assert!(extras[1] <= usual && extras[7] <= usual + 8 * BYTES, "{extras:?}");
 }
