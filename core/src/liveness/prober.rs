@@ -233,7 +233,9 @@ impl Prober {
 
         match check.schedule.poll(params, ctx.members.path_delay(&note.id(), now), now)? {
             Step::Send => {
-                check.answers_due.get_or_insert(shared.backlog_ends(now) + params.max_round_trip);
+                check
+                    .answers_due
+                    .get_or_insert_with(|| shared.backlog_ends(now) + params.max_round_trip);
 
                 let is_repetition = (1..TRAIN_ROUNDS - 1).contains(&check.schedule.latest_round());
                 if !(holds_back && is_repetition) {
