@@ -185,9 +185,10 @@ impl Client {
 
     /// Waits up to 30 s for this member to join the cluster.
     ///
-    /// Once the member has joined, it has checked every member that its contacts know. In
-    /// particular, it does not mistake members that crashed earlier for live members. If many
-    /// members are absent, the join takes a few seconds, and may be [unconfirmed](Event::Joined).
+    /// Once the member has joined, it knows the members that its contacts know, and does not
+    /// mistake those that crashed earlier for live members. One that answers late is reported up
+    /// afterwards. If many members are absent, the join takes a few seconds, and may be
+    /// [unconfirmed](Event::Joined).
     ///
     /// ```no_run
     /// # async fn start(me: ifrit_driver::Client) -> Result<(), Box<dyn std::error::Error>> {
