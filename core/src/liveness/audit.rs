@@ -3,7 +3,7 @@
 //! An audit has three stages. Each stage begins only if no probe has been answered so far:
 //!
 //! ```text
-//!  one probe ──► liveness check ── raises an alarm ──► indirect probing, through relays ──► down
+//!  single probes ──► liveness check ── raises an alarm ──► indirect probing, through relays ──► down
 //! ```
 //!
 //! Any answer ends the audit, even a late answer to a probe from an earlier stage. No record can
@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     MemberId, Mono,
-    limits::{INDIRECT_RELAYS_MAX, TRAIN_ROUNDS},
+    limits::{AUDIT_SINGLE_PROBES, INDIRECT_RELAYS_MAX, TRAIN_ROUNDS},
     records::note::Note,
 };
 use alloc::{collections::BTreeSet, vec::Vec};
@@ -39,10 +39,11 @@ pub(super) struct Audit {
 
 #[derive(Debug)]
 enum Stage {
-    /// The first probe is due at this time.
-    Starting(Mono),
-    /// The first probe times out at this time. It is nearly always answered.
-    FirstProbe(Mono),
+    /// The first of these probes is nearly always answered.
+    SingleProbes {
+        sent: u32,
+        next: Mono,
+    },
     LivenessCheck(Schedule),
     /// The audit has waited since this time for other audits to finish their indirect stage.
     Queued(Mono),
@@ -71,13 +72,14 @@ pub(super) enum Failed {
 
 impl Audit {
     pub(super) fn new(start: Mono) -> Self {
-        Self { stage: Stage::Starting(start), outstanding: Vec::new(), has_restarted: false }
+        let stage = Stage::SingleProbes { sent: 0, next: start };
+        Self { stage, outstanding: Vec::new(), has_restarted: false }
     }
 
     /// Returns the time of the next step, or `None` while the audit is queued for indirect probing.
     pub(super) fn next(&self) -> Option<Mono> {
         match &self.stage {
-            Stage::Starting(at) | Stage::FirstProbe(at) => Some(*at),
+            Stage::SingleProbes { next, .. } => Some(*next),
             Stage::LivenessCheck(schedule) | Stage::Indirect(Indirect { schedule, .. }) => {
                 Some(schedule.next())
             }
@@ -92,7 +94,7 @@ impl Audit {
             Stage::Queued(queued_at) | Stage::Indirect(Indirect { queued_at, .. }) => {
                 Some(queued_at)
             }
-            Stage::Starting(_) | Stage::FirstProbe(_) | Stage::LivenessCheck(_) => None,
+            Stage::SingleProbes { .. } | Stage::LivenessCheck(_) => None,
         }
     }
 
@@ -110,10 +112,10 @@ impl Audit {
     /// An audit restarts only once. A note does not prove when it was signed, so attackers could
     /// withhold a member's notes and release them one by one after its crash.
     pub(super) fn on_newer_note(&mut self, now: Mono) {
-        let has_missed_answers = !matches!(self.stage, Stage::Starting(_) | Stage::FirstProbe(_));
+        let has_missed_answers = !matches!(self.stage, Stage::SingleProbes { .. });
         if has_missed_answers && !self.has_restarted {
             self.has_restarted = true;
-            self.stage = Stage::Starting(now);
+            self.stage = Stage::SingleProbes { sent: 0, next: now };
         }
     }
 
@@ -132,17 +134,19 @@ impl Audit {
         let path_delay = ctx.members.path_delay(&member, now);
 
         let mut routes = match &mut self.stage {
-            Stage::Starting(_) => {
-                // This timeout exceeds the max round-trip time, so that a distant member does not
+            Stage::SingleProbes { sent, next } if *sent < AUDIT_SINGLE_PROBES => {
+                // This stage outlasts the max round-trip time, so that a distant member does not
                 // cost a whole probe train in every audit.
-                self.stage = Stage::FirstProbe(now + params.slow_rtt() + path_delay);
+                let delay = if *sent == 0 { path_delay } else { Duration::ZERO };
+                *next = now + params.slow_rtt() / AUDIT_SINGLE_PROBES + delay;
+                *sent += 1;
 
                 // A member that needs a relay is probed on all direct routes first. Otherwise the
                 // relay's answers would conceal that a direct route works again.
                 let max_routes = if known_relay.is_some() { usize::MAX } else { 1 };
                 open_direct_routes(note, ctx).into_iter().take(max_routes).collect()
             }
-            Stage::FirstProbe(_) => {
+            Stage::SingleProbes { .. } => {
                 // Wait for a running liveness check to end. After an ordinary crash, that check
                 // reports the member down, which ends this audit.
                 let start = prober.fails_at(params).map_or(now, |at| at.max(now));
@@ -175,7 +179,7 @@ impl Audit {
             }
         };
 
-        if !matches!(self.stage, Stage::FirstProbe(_)) {
+        if !matches!(self.stage, Stage::SingleProbes { .. }) {
             routes.extend(known_relay.map(Route::Relay));
         }
 
