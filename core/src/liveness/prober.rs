@@ -94,6 +94,13 @@ pub(super) struct Matched {
     round: u8,
 }
 
+impl Matched {
+    /// Returns `true` if the probe belongs to the last round of a check that has omitted none.
+    pub(super) fn ends_full_check(&self) -> bool {
+        u64::from(self.round) + 1 == ROUNDS
+    }
+}
+
 /// A check that has failed, with the accusation that caused it, if any.
 #[derive(Debug)]
 pub(super) struct Failed(pub(super) Option<Arc<Accusation>>);
@@ -179,6 +186,10 @@ impl Prober {
     /// Returns `true` if no check is running, or if the check is waiting after a probe train.
     pub(super) fn is_quiet(&self) -> bool {
         self.check.as_ref().is_none_or(|check| check.schedule.is_after_train())
+    }
+
+    pub(super) fn has_rounds_left(&self) -> bool {
+        self.check.as_ref().is_some_and(|check| !check.schedule.has_sent_all())
     }
 
     pub(super) fn has_prolonged_check(&self) -> bool {

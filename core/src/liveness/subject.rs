@@ -513,11 +513,11 @@ impl Subject {
 
         self.reprobe_at = Some(now + REPROBE_DELAY);
 
-        // A late response shows that the direct path works. Probes through relays, or beside a check,
-        // would only add to its load (R25).
+        // A late response shows that the direct path works. Probes through relays, or beside a check's
+        // rounds, would only add to its load (R25).
         let is_late = !ctx.members.path_delay(&member, now).is_zero();
         if !self.reprobe_turns.take(ctx.members.params())
-            || (is_late && self.prober.next().is_some())
+            || (is_late && self.prober.has_rounds_left())
         {
             return;
         }
@@ -608,6 +608,10 @@ impl Subject {
                     mark!(R11Passed);
                     debug!("{} has passed its liveness check by {route:?}", ctx.members.id(ix));
                     self.on_alive(ix, shared, ctx);
+                } else if matched.ends_full_check() {
+                    // More rounds may complete a streak (R14). Repeating a shorter check would keep
+                    // the budget from ever covering a full one.
+                    self.on_contact(ctx.now.mono);
                 }
             }
         }

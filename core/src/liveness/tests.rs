@@ -4,11 +4,12 @@ use super::{packet::Packet, *};
 use crate::{
     RngSeed,
     api::action::Action,
-    limits::TRAIN_ROUNDS,
+    limits::{PATH_DELAY_MAX, TRAIN_ROUNDS},
     membership::fixture::{
         DummySigner, MEMBERS, accuse, before, certificate, cluster, id, ix, note, note_fields, now,
         world,
     },
+    membership::paths::Response,
     records::note::NoteFields,
 };
 use alloc::sync::Arc;
@@ -278,6 +279,34 @@ fn r14_flapping_member_is_reported_and_returns_at_once() {
         observer.silent.clear();
         observer.run(6);
         assert_eq!(observer.verdict(1), Verdict::Up);
+    }
+}
+
+/// Heavy loss gives a path the longest delay, so a check takes nearly four minutes.
+#[test]
+fn r14_member_returns_promptly_if_its_loss_ends_with_a_slow_check() {
+    let delay = PATH_DELAY_MAX.as_secs();
+    let last_round = (2 * TRAIN_ROUNDS as u64 - 1) * delay;
+
+    // The check starts at each phase of the reprobes.
+    let ends = (last_round - 2 * delay..last_round + delay).step_by(2);
+    for (loss_ends, start) in ends.flat_map(|end| (5..10).map(move |start| (end, start))) {
+        let mut observer = Observer::new();
+        observer.accuse(1, 0);
+        observer.wait_for(1, |verdict| verdict == Verdict::Down);
+        observer.run(start);
+        observer.liveness.on_contact(id(1), now(observer.ms).mono);
+
+        for _ in 0..loss_ends {
+            let sent = now(observer.ms).mono - PATH_DELAY_MAX - Duration::from_secs(1);
+            let response = Response { sent, awaited_since: sent, lost_rounds: 0 };
+            observer.members.on_response(id(1), response, now(observer.ms).mono);
+            observer.run(1);
+        }
+
+        observer.silent.clear();
+        observer.run(delay + 1);
+        assert_eq!(observer.verdict(1), Verdict::Up, "the loss ended after {loss_ends} s");
     }
 }
 
