@@ -198,14 +198,26 @@ impl Links {
     }
 
     /// Returns `true` if the peer is connected, but has yet to show that it has accepted the link.
-    pub(crate) fn is_tentative(&self, member: &MemberId) -> bool {
+    fn is_tentative(&self, member: &MemberId) -> bool {
         self.links.get(member).is_some_and(|link| !link.is_accepted)
     }
 
     /// Returns `true` if the local member has dialled the link to the peer, or has adopted it in
     /// place of a dial.
-    pub(crate) fn is_dialed(&self, member: &MemberId) -> bool {
+    fn is_dialed(&self, member: &MemberId) -> bool {
         self.links.get(member).is_some_and(|link| link.dialed)
+    }
+
+    /// Returns `true` if the loss of the link would be a refusal. A peer that has no capacity closes a
+    /// dialled link at once, before it sends anything. One that stays silent for long has died.
+    pub(crate) fn may_be_refused(
+        &self,
+        member: &MemberId,
+        gossip_time: Duration,
+        now: Mono,
+    ) -> bool {
+        let is_old = self.is_silent(member, gossip_time * STALE_GOSSIP_TIMES, now);
+        self.is_tentative(member) && self.is_dialed(member) && !is_old
     }
 
     /// Records that the peer was reported up. Unless that evidence has just arrived on the link,

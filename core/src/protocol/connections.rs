@@ -165,8 +165,7 @@ impl Protocol {
     pub(super) fn on_link_lost(&mut self, member: MemberId) {
         debug!("the transport has lost the link to {member}");
 
-        // A peer that has no capacity closes a dialled link before it sends anything.
-        if self.links.is_tentative(&member) && self.links.is_dialed(&member) {
+        if self.links.may_be_refused(&member, self.membership.slow_gossip_time(), self.now.mono) {
             self.fail_waiters(member, LinkError::Refused);
         }
         self.on_link_down(member);

@@ -159,17 +159,19 @@ fn r24_member_that_closes_its_links_is_dialled_rarely() {
     );
 }
 
-/// An inbound link can lead to a process that has crashed since it dialled.
+/// An inbound link can lead to a process that has crashed since it dialled, and an old one may have
+/// died in an outage.
 #[test]
-fn r35_only_the_loss_of_a_dialled_link_counts_as_a_refusal() {
+fn r35_only_the_loss_of_a_new_dialled_link_counts_as_a_refusal() {
     let mut victim = Victim::with_members(200);
     victim.dials = DialOutcome::NoResponse;
     let neighbours = victim.neighbours(200);
     let is_neighbour = |peer: &TestPeer| neighbours.iter().any(|it| it.id == peer.id);
     let peer = (1..=200).map(|n| victim.peer(n)).find(|peer| !is_neighbour(peer)).unwrap();
 
-    let lose_link = |victim: &mut Victim| {
+    let lose_link = |victim: &mut Victim, after: Duration| {
         victim.link(&peer);
+        (0..after.as_millis() / 10).for_each(|_| victim.advance(ms(10)));
         victim.handle(Input::NeedLink { member: peer.id }).unwrap();
         victim.handle(Input::LinkDown { member: peer.id }).unwrap();
 
@@ -179,7 +181,8 @@ fn r35_only_the_loss_of_a_dialled_link_counts_as_a_refusal() {
         })
     };
 
-    // The victim dials when it loses the first link, so the second link is its own.
-    assert_eq!(lose_link(&mut victim), None);
-    assert_eq!(lose_link(&mut victim), Some(Err(LinkError::Refused)));
+    // The victim dials when it loses the first link, so the further links are its own.
+    assert_eq!(lose_link(&mut victim, s(0)), None);
+    assert_eq!(lose_link(&mut victim, s(8)), None);
+    assert_eq!(lose_link(&mut victim, s(0)), Some(Err(LinkError::Refused)));
 }
