@@ -18,7 +18,8 @@
 //!   neighbours;
 //! - the network delays no message for longer than the gossip time, and no link was recently
 //!   severed;
-//! - the record's subject is not revoked, and its certificate and note are not about to expire.
+//! - the record's subject is not revoked, and its certificate and note are not about to expire;
+//! - the observer has not retired the sampled member's root.
 
 use super::{
     Findings, Invariant, Premise,
@@ -150,6 +151,7 @@ impl Sample {
                 if is_missing
                     && !is_ending(snapshot, &source, id)
                     && !is_revoked(&view, id)
+                    && !has_retired_root(&view, &source, snapshot.world.clocks(observer).wall)
                     && !are_unknown_to_each_other(snapshot, &mut components, observer, self.source)
                     && !is_path_partitioned(snapshot, self.source, observer)
                 {
@@ -218,6 +220,13 @@ fn is_ending(snapshot: &WorldSnapshot<'_>, view: &View<'_>, id: &MemberId) -> bo
         view.member(id).map(|member| Wall::from_unix_millis(member.epoch) + snapshot.params.lease);
     let soon = snapshot.world.wall() + snapshot.params.max_clock_skew * 2;
     [lease_end, view.certificate_expiry(id)].iter().any(|end| end.is_none_or(|end| end <= soon))
+}
+
+/// Returns `true` if `source` has yet to learn of a rotation whose overlap has ended in `view`. All
+/// certificates of `source` have then expired there.
+fn has_retired_root(view: &View<'_>, source: &View<'_>, now: Wall) -> bool {
+    let former = view.root().former();
+    former.is_some_and(|former| former.root.key == source.root().key && former.until <= now)
 }
 
 fn is_revoked(view: &View<'_>, id: &MemberId) -> bool {
