@@ -240,9 +240,10 @@ fn reflected(members: usize, has_audits: bool) -> u64 {
     let checks = elapsed.div_duration_f64(interval) + 1.0;
     let mut probes = checks * (2 * TRAIN_ROUNDS) as f64;
     if has_audits {
-        // Alarms add one audit per cooldown: two probes, a liveness check and indirect probing.
+        // Alarms add one audit per cooldown: two probes, a liveness check and indirect probing. The
+        // second probe must fit into the slack of the other terms.
         let audits = elapsed.div_duration_f64(world.params().alarm_cooldown(members, true)) + 1.0;
-        probes += audits * (2 + 4 * TRAIN_ROUNDS) as f64;
+        probes += audits * (1 + 4 * TRAIN_ROUNDS) as f64;
     }
 
     let limit = probes as u64 * (members * PROBE_LEN) as u64;
