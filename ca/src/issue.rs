@@ -459,6 +459,15 @@ impl Ca {
         self.is_in_future(Wall::from_unix_millis(issued.at_ms), now)
     }
 
+    /// Returns `true` if the CA's clock may be behind, because this certificate, one that it has
+    /// replaced or the former root is postdated.
+    fn may_be_behind(&self, issued: &CertificateRecord, now: Wall) -> bool {
+        let replaced = issued.postdated_ms.map(Wall::from_unix_millis);
+        let former = self.root().former().map(|former| former.root.not_before);
+        let latest = replaced.max(former);
+        self.is_postdated(issued, now) || latest.is_some_and(|at| self.is_in_future(at, now))
+    }
+
     /// Returns `true` if the CA can issue a certificate that supersedes one with this `start`, and
     /// that is valid at once. Certificates state their times in whole seconds, so it must start at
     /// least a second later.
@@ -500,7 +509,7 @@ impl Ca {
             // A rotation ends old certificates with its overlap. If the CA's clock is behind, that
             // end may already have passed for the members, so use the expiry in the certificate
             // itself.
-            Some(last) if self.is_postdated(last, now) => last.not_after()?,
+            Some(last) if self.may_be_behind(last, now) => last.not_after()?,
             Some(last) => self.effective_expiry(&last.der()?)?,
             None => now,
         };

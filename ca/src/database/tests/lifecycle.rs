@@ -486,6 +486,28 @@ fn root_does_not_expire_earlier_after_a_rotation_with_the_clock_behind() {
 }
 
 #[test]
+fn rotation_with_the_clock_behind_does_not_end_the_grace_period() {
+    let later = NOW + DAY * 100;
+    let behind = NOW + DAY;
+
+    for has_earlier_rotation in [false, true] {
+        let (_dir, ca) = temp_ca();
+        ca.set_lifetime(DAY * 10).expect("the lifetime is long enough");
+        let holder = member(&ca, &Grant::default(), later);
+        if has_earlier_rotation {
+            ca.rotate(DAY, later).expect("rotation succeeds");
+        }
+
+        renew(&ca, &holder, behind).expect("renewal succeeds");
+        ca.rotate(DAY, behind).expect("rotation succeeds");
+        renew(&ca, &holder, behind).expect("renewal succeeds");
+
+        let renewed = renew(&ca, &holder, later).expect("the first certificate is still valid");
+        assert!(renewed.not_after > later);
+    }
+}
+
+#[test]
 fn enrolment_with_the_clock_behind_can_be_repeated_while_the_invite_is_open() {
     let (_dir, ca) = temp_ca();
     let key = generate_key();
