@@ -206,6 +206,11 @@ impl Protocol {
         }
     }
 
+    pub(super) fn close_expired_links(&mut self, now: Now) {
+        let expired = self.links.expired(&self.membership, now);
+        self.disconnect_all(expired, DisconnectReason::Expired);
+    }
+
     /// Closes the link and stops dialling the peer for a while (R22). Used only for behaviour that
     /// cannot be accidental.
     pub(super) fn on_misbehaviour(&mut self, peer: MemberId, kind: Misbehaviour, now: Mono) {

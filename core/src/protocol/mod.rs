@@ -620,8 +620,7 @@ impl Protocol {
 
         self.close_idle_links(now.mono);
         self.keep_silent_links_alive(now.mono);
-        let expired = self.links.expired(&self.membership, now);
-        self.disconnect_all(expired, DisconnectReason::Expired);
+        self.close_expired_links(now);
     }
 
     /// Checks the components' invariants, so that a simulation fails near the cause of a fault.

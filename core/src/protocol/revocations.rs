@@ -79,6 +79,9 @@ impl Protocol {
 
         if change.has_new_key {
             self.membership.retire_lists();
+            // These peers may have missed the previous rotation too, and would then take the new
+            // root's lists for forgeries.
+            self.close_expired_links(now);
         }
         if let Some(until) = change.former_until {
             self.membership.rotate_root(until, change.has_new_key, now);
