@@ -5,6 +5,7 @@ use super::{
     notes::{NoteRule, StoredRecords},
 };
 use crate::world::snapshot::WorldSnapshot;
+use core::iter;
 use ifrit_core::certificate::Certificate;
 
 pub(super) const CERTIFIED: NoteRule = NoteRule { check };
@@ -36,17 +37,17 @@ fn check(snapshot: &WorldSnapshot<'_>, stored: &StoredRecords<'_>) -> Option<Fin
         None if view.root() == cluster.root() => cluster.root(),
         None => cluster.successor().root(),
     };
-    let parse = |der| Certificate::parse(der, root).ok();
-    let verified = |root| {
-        Certificate::parse(der, root).ok().filter(|it| it.verify(root, &*cluster.verifier()))
-    };
 
-    // An isolated observer may have missed any number of rotations.
+    // An isolated member may have missed any number of rotations, whether it is the observer or the
+    // subject.
     let former = snapshot.world.ca().map_or(&[][..], |ca| ca.roots());
-    let genuine = verified(root).or_else(|| former.iter().find_map(verified));
-    let has_issued_key =
-        genuine.zip(parse(issued)).is_some_and(|(stored, issued)| stored.key() == issued.key());
-    if has_issued_key {
+    let certified_key = |der| {
+        iter::once(root).chain(former).find_map(|root| {
+            let certificate = Certificate::parse(der, root).ok()?;
+            certificate.verify(root, &*cluster.verifier()).then(|| certificate.key())
+        })
+    };
+    if certified_key(der).is_some_and(|key| Some(key) == certified_key(issued)) {
         return None;
     }
 
