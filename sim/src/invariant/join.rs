@@ -19,6 +19,7 @@
 //! is live for the contact. At most [`NEWCOMERS_MAX`] members are followed at a time.
 //!
 //! If links are severed during the join, the check starts over once they must have been replaced.
+//! A newcomer that learns that its certificate has expired must sync again (R18).
 
 use super::{Findings, Invariant, Premise, lost::findable_contacts, premises::PAIRS_CAN_TALK};
 use crate::{
@@ -88,6 +89,9 @@ impl Invariant for Join {
             }
             Notification::Up { member, .. } => {
                 newcomer.removed.remove(&snapshot.world.index(&member));
+            }
+            Notification::Expired { member } if snapshot.world.index(&member) == observer => {
+                newcomer.synced = None;
             }
             _ => {}
         }
