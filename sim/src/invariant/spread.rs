@@ -19,7 +19,8 @@
 //! - the network delays no message for longer than the gossip time, and no link was recently
 //!   severed;
 //! - the record's subject is not revoked, and its certificate and note are not about to expire;
-//! - the observer has not retired the sampled member's root.
+//! - the observer has not dropped the subject with the sampled member's root. `acknowledged` bounds
+//!   the time for which that member may keep a retired root.
 
 use super::{
     Findings, Invariant, Premise,
@@ -140,7 +141,12 @@ impl Sample {
                 continue;
             }
 
+            let is_retired = has_retired_root(&view, &source, snapshot.world.clocks(observer).wall);
             for (id, note) in &self.notes {
+                if is_retired && view.note(id).is_none() {
+                    continue;
+                }
+
                 let is_missing = if self.are_accused {
                     [&source, &view].iter().all(|view| view.note(id) == Some(note))
                         && is_accused(&source, id, self.taken)
@@ -151,7 +157,6 @@ impl Sample {
                 if is_missing
                     && !is_ending(snapshot, &source, id)
                     && !is_revoked(&view, id)
-                    && !has_retired_root(&view, &source, snapshot.world.clocks(observer).wall)
                     && !are_unknown_to_each_other(snapshot, &mut components, observer, self.source)
                     && !is_path_partitioned(snapshot, self.source, observer)
                 {
