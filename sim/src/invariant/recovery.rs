@@ -10,6 +10,9 @@
 //!
 //! The patience must be at most 2 s. Any packet loss, clock skew, limit on CPU time or saturated link
 //! counts as a fault, and so does a certificate that is about to expire.
+//!
+//! If no member has a cluster to join, the real CA must first let one start alone. The bound then
+//! counts from that start, but at most [`RESTART_BOUND`] after the CA has become available.
 
 use super::{
     Findings, Invariant, Premise,
@@ -26,6 +29,8 @@ use ifrit_core::{Mono, params::Preset};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const BOUND: Duration = Duration::from_secs(10);
+/// Time within which the CA lets a member start a stopped cluster again (R9).
+const RESTART_BOUND: Duration = Duration::from_secs(22);
 /// Time within which every greeting has an outcome.
 pub(crate) const OUTCOME_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) const MEMBERS_MAX: usize = 100;
@@ -44,6 +49,8 @@ const PREMISES: &[Premise] = &[STABLE_IDENTITIES, Premise::after(FAULTS, NO_GRAC
 pub(super) struct Recovery {
     /// The latest end of faults for which the views have been checked.
     checked: Option<Mono>,
+    /// The last time at which all members were rightly waiting for the CA.
+    awaited_ca: Mono,
     /// Number of failed greetings that have been judged.
     judged: usize,
     /// Per owner, the last time at which its values were waiting for their budget (R29).
@@ -77,10 +84,14 @@ impl Invariant for Recovery {
             }
         }
 
+        if awaits_ca(snapshot) {
+            self.awaited_ca = snapshot.now();
+        }
+
         let failed = &snapshot.world.greetings.failed()[self.judged..];
         self.judged += failed.len();
-        let calm =
-            snapshot.calm_since(FAULTS).filter(|_| has_bound(snapshot) && snapshot.meets(PREMISES));
+        let calm = snapshot.calm_since(FAULTS).map(|calm| calm.max(self.awaited_ca));
+        let calm = calm.filter(|_| has_bound(snapshot) && snapshot.meets(PREMISES));
 
         self.check_greetings(snapshot, calm, failed, findings);
         if let Some(calm) = calm.filter(|calm| snapshot.now() >= *calm + BOUND) {
@@ -190,6 +201,20 @@ impl Recovery {
                 .eq([(Publication::KEY, &published.value()[..])]);
         is_stale.then(|| format!("lacks the values of member {member}"))
     }
+}
+
+/// Returns `true` if no member has joined or can expect a view, and the real CA need not have let
+/// one start alone yet.
+fn awaits_ca(snapshot: &WorldSnapshot<'_>) -> bool {
+    let faults = &snapshot.truth.faults;
+    let is_due = [FAULTS, &[FaultKind::CaOutage]]
+        .iter()
+        .all(|kinds| faults.is_over(kinds, RESTART_BOUND, snapshot.now()));
+
+    let mut views = (0..snapshot.world.len()).filter_map(|member| snapshot.view(member));
+    snapshot.world.ca().is_some()
+        && !is_due
+        && views.all(|view| !view.joined() && view.is_isolated())
 }
 
 /// Returns `true` if the guarantee has a bound for this cluster.
