@@ -25,7 +25,7 @@ use crate::world::{
     snapshot::{FaultKind, WorldSnapshot},
 };
 use core::time::Duration;
-use ifrit_core::{Mono, params::Preset};
+use ifrit_core::{Mono, params::Preset, view::State};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const BOUND: Duration = Duration::from_secs(10);
@@ -203,18 +203,26 @@ impl Recovery {
     }
 }
 
-/// Returns `true` if no member has joined or can expect a view, and the real CA need not have let
-/// one start alone yet.
+/// Returns `true` if no running member has joined or can expect a view, and the real CA need not
+/// have let one start alone yet.
 fn awaits_ca(snapshot: &WorldSnapshot<'_>) -> bool {
-    let faults = &snapshot.truth.faults;
+    let world = snapshot.world;
     let is_due = [FAULTS, &[FaultKind::CaOutage]]
         .iter()
-        .all(|kinds| faults.is_over(kinds, RESTART_BOUND, snapshot.now()));
+        .all(|kinds| snapshot.truth.faults.is_over(kinds, RESTART_BOUND, snapshot.now()));
+    if world.ca().is_none() || is_due {
+        return false;
+    }
 
-    let mut views = (0..snapshot.world.len()).filter_map(|member| snapshot.view(member));
-    snapshot.world.ca().is_some()
-        && !is_due
-        && views.all(|view| !view.joined() && view.is_isolated())
+    let running = || (0..world.len()).filter_map(|member| Some((member, snapshot.view(member)?)));
+    // A member that fails to dial a peer from its saved view is isolated too, but has no excuse.
+    let neglects = |member: usize, other: usize| {
+        let is_known = world.sees(member, other).is_some_and(|seen| seen.state != State::Left);
+        other != member && is_known && !world.linked(member).contains(&other)
+    };
+    running().all(|(member, view)| {
+        !view.joined() && view.is_isolated() && !running().any(|(other, _)| neglects(member, other))
+    })
 }
 
 /// Returns `true` if the guarantee has a bound for this cluster.
