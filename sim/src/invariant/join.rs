@@ -51,6 +51,8 @@ pub(super) struct Join {
 #[derive(Debug, Default)]
 struct Newcomer {
     synced: Option<Synced>,
+    /// The last time at which it found its own certificate expired.
+    expired: Mono,
     /// The members that are down after an excused removal by the newcomer, with the time of that
     /// removal.
     removed: BTreeMap<usize, Mono>,
@@ -92,6 +94,7 @@ impl Invariant for Join {
             }
             Notification::Expired { member } if snapshot.world.index(&member) == observer => {
                 newcomer.synced = None;
+                newcomer.expired = observation.at;
             }
             _ => {}
         }
@@ -106,11 +109,11 @@ impl Invariant for Join {
             if snapshot.world.has_packets() { Duration::ZERO } else { DEMAND_DIAL_INTERVAL };
         let bound = (BOUND.max(snapshot.params.patience * 5 / 2) + backoff) * truth.cpu_slowdown;
 
-        self.newcomers.retain(|newcomer, Newcomer { synced, removed }| {
+        self.newcomers.retain(|newcomer, Newcomer { synced, expired, removed }| {
             // A sync needs links that deliver. `recovery` bounds the time to replace them.
             let severed =
                 truth.faults.end(&[FaultKind::Severed]).filter(|at| *at >= self.starts[newcomer]);
-            let start = severed.map_or(self.starts[newcomer], |at| at + truth.grace);
+            let start = severed.map_or(self.starts[newcomer], |at| at + truth.grace).max(*expired);
             if now < start {
                 *synced = None;
                 return true;
