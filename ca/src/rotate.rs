@@ -110,7 +110,7 @@ impl Ca {
             let mut meta = write.open_table(META)?;
             meta.insert("key", &authority.key().scalar()[..])?;
             meta.insert("lineage", &Lineage(lineage).encode()[..])?;
-            // The lists announce a rotated root only until its overlap ends.
+            // The lists announce a rotated root anyway.
             meta.remove(REISSUED)?;
         }
 
@@ -154,8 +154,7 @@ impl Ca {
         if restore::is_recovering(&write)? {
             decisions::save_timing(&write)?;
         }
-        // A reissued root has no overlap that could end, so the lists announce it until the next
-        // rotation.
+        // From now on, the lists must announce the root, even if it has never been rotated.
         write.open_table(META)?.insert(REISSUED, &[][..])?;
         log(&write, now, "timing", &describe(&params), OPERATOR)?;
         self.install(write, authority, now)
