@@ -19,7 +19,7 @@
 //! is live for the contact. At most [`NEWCOMERS_MAX`] members are followed at a time.
 //!
 //! If links are severed during the join, the check starts over once they must have been replaced.
-//! A newcomer that learns that its certificate has expired must sync again (R18).
+//! It also starts over if the newcomer expires (R18), but only after a fault that affects certificates.
 
 use super::{Findings, Invariant, Premise, lost::findable_contacts, premises::PAIRS_CAN_TALK};
 use crate::{
@@ -93,8 +93,11 @@ impl Invariant for Join {
                 newcomer.removed.remove(&snapshot.world.index(&member));
             }
             Notification::Expired { member } if snapshot.world.index(&member) == observer => {
-                newcomer.synced = None;
-                newcomer.expired = observation.at;
+                let causes = [FaultKind::Identity, FaultKind::Expiry];
+                if snapshot.truth.faults.last(&causes).is_some() {
+                    newcomer.synced = None;
+                    newcomer.expired = observation.at;
+                }
             }
             _ => {}
         }
