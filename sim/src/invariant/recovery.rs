@@ -9,7 +9,8 @@
 //! [`crash-detected`](super::crash_detected).
 //!
 //! The patience must be at most 2 s. Any packet loss, clock skew, limit on CPU time or saturated link
-//! counts as a fault, and so does a certificate that is about to expire.
+//! counts as a fault, and so does a certificate that is about to expire. A member that starts under a
+//! retired root first gets the time that it needs to ask the CA.
 //!
 //! If no member has a cluster to join, the real CA must first let one start alone. The bound then
 //! counts from that start, but at most [`RESTART_BOUND`] after the CA has become available.

@@ -20,6 +20,8 @@ use std::collections::BTreeMap;
 
 /// Time for which a restored CA waits for its members.
 const RESTORE_WAIT: Duration = Duration::from_secs(30);
+/// Time within which a member without a valid certificate asks the CA for a new one (R36).
+const RENEWAL_BOUND: Duration = Duration::from_secs(23);
 /// The CA's default grace period.
 const GRACE: Duration = Duration::from_hours(30 * 24);
 /// Maximum number of operations that succeed on a disk that is filling up. An atomic write takes
@@ -75,8 +77,13 @@ impl Runner<'_> {
 
     /// Records that the operator has started or stopped a member.
     pub(super) fn set_wanted(&mut self, member: usize, is_wanted: bool) {
-        if let Some(entry) = self.ledger().members.get_mut(member) {
-            entry.is_wanted = is_wanted;
+        let wall = self.state.world.wall();
+        let Some(entry) = self.ledger().members.get_mut(member) else { return };
+        entry.is_wanted = is_wanted;
+
+        // A member that has missed the whole overlap starts without a valid certificate.
+        if is_wanted && entry.retired.is_some_and(|at| at <= wall) {
+            self.log(FaultKind::Expiry, "ca.rotate", RENEWAL_BOUND);
         }
     }
 
@@ -126,8 +133,10 @@ impl Runner<'_> {
     fn on_identity(&mut self, member: usize, id: MemberId, expires: Wall) {
         let entry = &mut self.state.truth.ledger.members[member];
         // A member that has obtained a new certificate needs no invite.
-        entry.needs_invite &= entry.expires == Some(expires);
-        entry.expires = Some(expires);
+        if entry.expires.replace(expires) != Some(expires) {
+            entry.needs_invite = false;
+            entry.retired = None;
+        }
         if entry.id() == Some(id) {
             return;
         }
@@ -474,6 +483,11 @@ impl Runner<'_> {
             return false;
         }
         self.operator.backup = None;
+
+        let until = self.ca().root().former().map(|former| former.until);
+        for entry in self.ledger().members.iter_mut().filter(|entry| entry.expires.is_some()) {
+            entry.retired = entry.retired.or(until);
+        }
 
         // A member that the backup lacked needs an invite, unless it returns during the overlap.
         if self.operator.has_restored

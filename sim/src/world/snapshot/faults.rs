@@ -61,7 +61,7 @@ pub enum FaultKind {
     Attack,
     /// An attacker crashes its own process.
     AttackerCrash,
-    /// A certificate from the scenario is about to expire, or has.
+    /// A certificate from the scenario is about to expire or has, or its root has been retired.
     Expiry,
     /// The real CA is stopped, cut off or waiting after a restore, or a disk is full.
     CaOutage,

@@ -26,6 +26,8 @@ pub(crate) struct Entry {
     pub(crate) ids: Vec<MemberId>,
     /// The end of its certificate when it last ran.
     pub(crate) expires: Option<Wall>,
+    /// The end of that certificate's root, if a rotation has replaced the root since.
+    pub(crate) retired: Option<Wall>,
     /// Those of its ids that the operator has revoked.
     pub(crate) revoked: Vec<MemberId>,
     /// Whether the guide says that it may need a new invite.
