@@ -222,6 +222,9 @@ impl<'a> Document<'a> {
             _ if message.starts_with("wanted exactly 1 element") => {
                 self.error(path, "must have exactly one key")
             }
+            _ if message == "invalid type: map, expected a sequence" && !path.contains('.') => {
+                self.error(path, format!("must be a list; write `[[{path}]]` above each entry"))
+            }
             _ => self.error(path, message),
         }
     }

@@ -46,6 +46,14 @@ fn unknown_keys_are_rejected_with_suggestion() {
 }
 
 #[test]
+fn single_brackets_are_rejected_with_suggestion() {
+    assert_eq!(
+        parse_error("[at]\nt = \"1s\"\ndo = { crash = { count = 1 } }"),
+        "x.toml:5: at: must be a list; write `[[at]]` above each entry"
+    );
+}
+
+#[test]
 fn invalid_values_are_reported() {
     assert_eq!(
         parse_error("start = \"convergd\""),

@@ -87,7 +87,10 @@ fn report_recordings(args: &Args, recordings: &[Recording]) -> CommandResult {
             Some(Err(error)) => return Err(about(file, error)),
         };
         if let Some(Err(_)) = result {
-            output::error(&about(file, format!("{ending}; `ifrit-sim replay` shows where")));
+            output::error(&about(
+                file,
+                format!("{ending}; the page says so, and `ifrit-sim replay` shows where"),
+            ));
         }
         sources.push(escaped(&about(file, ending)));
     }
