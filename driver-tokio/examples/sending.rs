@@ -1,10 +1,12 @@
-//! Requests, streams and values between two members in one process.
+//! Requests, streams, broadcasts and values between two members in one process.
 //!
 //! ```sh
 //! cargo run --example sending
 //! ```
+//!
+//! In your own project, `ifrit::testing` needs the feature `ca`.
 
-use ifrit::{Handlers, testing};
+use ifrit::{Broadcast, Handlers, testing};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -20,6 +22,11 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
     stream.finish().await?;
     assert_eq!(stream.recv().await?, Some("4000 bytes".into()));
+
+    let mut broadcasts = bob.broadcasts();
+    alice.broadcast("news").await?;
+    let received = broadcasts.next().await;
+    assert!(matches!(received, Some(Broadcast::Message { body, .. }) if body == "news"));
 
     let mut zones = alice.values().watch("zone").await?;
     bob.values().set("zone", "west").await?;
