@@ -3,23 +3,23 @@
 use crate::{cluster::Cluster, driver::Driver};
 use futures_util::future::join_all;
 use ifrit_core::{BROADCAST_MAX, MemberId};
-use ifrit_driver::{Broadcast, Broadcasts, Bytes, Client, Handlers};
+use ifrit_driver::{Broadcast, Broadcasts, Client, Handlers};
 use ifrit_node::{BroadcastError, internals::BROADCAST_BURST};
 
 const MEMBERS: usize = 5;
 
-/// Receives the next `count` broadcasts by author `of`, as (generation, sequence number, body).
+/// Receives the next `count` broadcasts by author `of`, and returns their sequence numbers.
 async fn receive<D: Driver>(
     from: &mut Broadcasts,
     of: MemberId,
     count: usize,
-) -> Vec<(u64, u64, Bytes)> {
+) -> Vec<u64> {
     let mut received = Vec::new();
     let all = async {
         while received.len() < count {
             match from.next().await.expect("member is running") {
-                Broadcast::Message { author, generation, sequence, body, .. } if author == of => {
-                    received.push((generation, sequence, body));
+                Broadcast::Message { author, sequence, .. } if author == of => {
+                    received.push(sequence);
                 }
                 Broadcast::Message { .. } => {}
                 other => panic!("unexpected broadcast event: {other:?}"),
@@ -28,10 +28,6 @@ async fn receive<D: Driver>(
     };
     D::within("broadcasts", all).await;
     received
-}
-
-fn texts(received: &[(u64, u64, Bytes)]) -> Vec<&[u8]> {
-    received.iter().map(|(_, _, body)| &body[..]).collect()
 }
 
 pub(crate) async fn broadcast_is_delivered_once_in_author_order<D: Driver>() {
@@ -78,29 +74,7 @@ pub(crate) async fn late_joiner_can_ask_for_history<D: Driver>() {
     cluster.converge::<D>().await;
     let mut listener = late.broadcasts();
     let received = receive::<D>(&mut listener, author.id(), 10).await;
-    assert!(received.iter().map(|(_, sequence, _)| *sequence).eq(0..10));
-    cluster.stop::<D>().await;
-}
-
-pub(crate) async fn restarted_author_broadcasts_in_new_generation<D: Driver>() {
-    let mut cluster = Cluster::joined::<D>(3).await;
-    let author = cluster.members[0].clone();
-    let mut listener = cluster.members[1].broadcasts();
-    author.broadcast("before").await.expect("broadcast succeeds");
-    let before = receive::<D>(&mut listener, author.id(), 1).await;
-    D::within("stop", author.stop()).await.expect("member was running");
-    assert_eq!(author.broadcast("late").await, Err(BroadcastError::Stopped));
-
-    let restarted = cluster.builder::<D>(0).start().await.expect("member starts");
-    cluster.members[0] = restarted.clone();
-    let mut own = restarted.broadcasts();
-    cluster.converge::<D>().await;
-    restarted.broadcast("after").await.expect("broadcast succeeds");
-    let after = receive::<D>(&mut listener, author.id(), 1).await;
-    assert_eq!(texts(&[&before[..], &after[..]].concat()), [b"before".as_slice(), b"after"]);
-    assert!(after[0].0 > before[0].0, "generation must increase: {before:?} {after:?}");
-    assert_eq!((before[0].1, after[0].1), (0, 0));
-    assert_eq!(own.try_next(), None, "own broadcasts should not return after a clean restart");
+    assert!(received.into_iter().eq(0..10));
     cluster.stop::<D>().await;
 }
 

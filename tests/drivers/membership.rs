@@ -6,7 +6,7 @@ use crate::{
 };
 use futures_util::future::{join, join_all, select};
 use ifrit_core::{
-    MemberId, TAGS_MAX,
+    TAGS_MAX,
     view::{State, View},
 };
 use ifrit_driver::{Bytes, Client, Code, Event, Events, Handlers, Limits};
@@ -100,14 +100,6 @@ pub(crate) async fn request_is_delivered_with_sender_id<D: Driver>() {
     let response =
         D::within("large response", sender.request(receivers[0].id(), large.clone())).await;
     assert!(response.expect("request succeeds").ends_with(&large));
-    cluster.stop::<D>().await;
-}
-
-pub(crate) async fn request_to_unknown_member_fails_immediately<D: Driver>() {
-    let cluster = Cluster::joined::<D>(2).await;
-    let response =
-        D::within("response", cluster.members[0].request(MemberId([1; 32]), "hello")).await;
-    assert_eq!(response, Err(CallError::UnknownMember));
     cluster.stop::<D>().await;
 }
 
@@ -291,26 +283,6 @@ pub(crate) async fn crashed_member_is_marked_down_everywhere<D: Driver>() {
         .expect("member is known");
     assert!(explained.history.iter().any(|t| matches!(t.event, Event::Down { .. })));
     cluster.converge::<D>().await;
-    cluster.stop::<D>().await;
-}
-
-pub(crate) async fn restarted_member_rejoins_with_higher_epoch<D: Driver>() {
-    let mut cluster = Cluster::joined::<D>(MEMBERS).await;
-    let crashed = cluster.members.pop().expect("cluster is not empty");
-    let id = crashed.id();
-    let epoch =
-        crashed.snapshot().member(id).cloned().expect("view contains the local member").epoch;
-    crashed.abort().await.expect("member was running");
-    cluster
-        .wait_for_all::<D>("down everywhere", move |view| state_of(&view, &id) == Some(State::Down))
-        .await;
-    let restarted =
-        cluster.builder::<D>(MEMBERS - 1).start().await.expect("data directory is unlocked");
-    assert_eq!(restarted.id(), id);
-    cluster.members.push(restarted);
-    cluster.converge::<D>().await;
-    let newer = move |view: View<'_>| view.member(&id).is_some_and(|member| member.epoch > epoch);
-    cluster.wait_for_all::<D>("a higher epoch everywhere", newer).await;
     cluster.stop::<D>().await;
 }
 

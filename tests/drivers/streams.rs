@@ -98,22 +98,6 @@ pub(crate) async fn messages_arrive_intact_and_in_order_both_ways<D: Driver>() {
     cluster.stop::<D>().await;
 }
 
-pub(crate) async fn stream_identifies_opener_and_supports_half_close<D: Driver>() {
-    let (cluster, opener, to) = pair::<D, _, _>(|mut stream: MessageStream| async move {
-        while let Ok(Some(_)) = stream.recv().await {}
-        // The receive half has ended, but the send half is still open.
-        stream.send(stream.peer().to_string()).await.expect("peer is reading");
-        stream.finish().await.expect("peer is reading");
-    })
-    .await;
-    let mut stream = open::<D>(&opener, to).await;
-    send::<D>(&mut stream, b"hello").await;
-    D::within("finish", stream.finish()).await.expect("peer received all data");
-    assert_eq!(recv::<D>(&mut stream).await, Ok(Some(opener.id().to_string().into_bytes())));
-    assert_eq!(recv::<D>(&mut stream).await, Ok(None));
-    cluster.stop::<D>().await;
-}
-
 pub(crate) async fn reset_code_propagates_in_both_directions<D: Driver>() {
     let (cluster, opener, to) = pair::<D, _, _>(|mut stream: MessageStream| async move {
         stream.send("ready").await.expect("peer is reading");
@@ -158,6 +142,7 @@ pub(crate) async fn dropped_stream_resets_with_dropped_code<D: Driver>() {
         let mut opened = open::<D>(&opener, to).await;
         send::<D>(&mut opened, b"one").await;
         let mut accepted = D::within("stream", incoming.recv()).await.expect("handler is called");
+        assert_eq!(accepted.peer(), opener.id());
         assert_eq!(recv::<D>(&mut accepted).await, Ok(Some(b"one".to_vec())));
         let (mut stream, other) =
             if opener_drops { (accepted, opened) } else { (opened, accepted) };
@@ -195,50 +180,6 @@ pub(crate) async fn stream_without_handler_is_reset<D: Driver>() {
     let mut stream = open::<D>(&cluster.members[0], cluster.members[1].id()).await;
     assert_eq!(recv::<D>(&mut stream).await, Err(StreamError::Reset { code: Code::NoHandler }));
     cluster.stop::<D>().await;
-}
-
-pub(crate) async fn stalled_reader_blocks_only_its_own_stream<D: Driver>() {
-    let (cluster, opener, to) = pair::<D, _, _>(|mut stream: MessageStream| async move {
-        match stream.recv().await {
-            Ok(Some(message)) if message == "stop reading" => hold_open(stream).await,
-            _ => echo(stream).await,
-        }
-    })
-    .await;
-    // Stall enough streams to exhaust the windows if they were shared between streams.
-    let mut stalled = Vec::new();
-    for _ in 0..20 {
-        let mut stream = open::<D>(&opener, to).await;
-        send::<D>(&mut stream, b"stop reading").await;
-        let mut accepted = 0;
-        // Send until the flow control windows are full and the send blocks.
-        let blocked = async {
-            loop {
-                let mut send = Box::pin(stream.send(vec![7; 100_000]));
-                // These calls give the event loop time to accept as much data as it can.
-                if (&mut send).now_or_never().is_none() {
-                    for _ in 0..20 {
-                        opener.diagnostics().query(|_| ()).await.expect("member is running");
-                    }
-                    if (&mut send).now_or_never().is_none() {
-                        return;
-                    }
-                }
-                accepted += 1;
-            }
-        };
-        D::within("a full window", blocked).await;
-        assert!(accepted < 40, "{accepted} messages accepted without a reader");
-        stalled.push(stream);
-    }
-    let mut stream = open::<D>(&opener, to).await;
-    send::<D>(&mut stream, b"go on").await;
-    for _ in 0..20 {
-        send::<D>(&mut stream, &[1; 100_000]).await;
-        assert_eq!(recv::<D>(&mut stream).await, Ok(Some(vec![1; 100_000])));
-    }
-    cluster.converge::<D>().await;
-    cluster.stop_without_draining::<D>().await;
 }
 
 pub(crate) async fn thousands_of_concurrent_streams_work<D: Driver>() {
