@@ -113,7 +113,7 @@ fn assert_settings_services_and_api(release: PathBuf) {
 
 #[test]
 fn secret_of_an_open_cluster_still_admits_members() {
-    let (world, first) = (World::new(), Path::new("../tests/fixtures/0.4.0"));
+    let (world, first) = (World::new(), Path::new("../tests/fixtures/a19dc7ee"));
     let secret = world.path("secret.pem");
     fs::write(&secret, fixture(first, "open-secret.pem")).unwrap();
     fs::set_permissions(&secret, PermissionsExt::from_mode(0o600)).unwrap();

@@ -6,7 +6,7 @@ use ifrit_sim::app::Simulation;
 use std::{fs, path::Path, time::Duration};
 
 const OLD_RECORDING: &str =
-    concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/0.4.0/recordings/e35d8b48.rec");
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/a19dc7ee/recordings/e35d8b48.rec");
 
 /// Starts three members, of which member 0 records to `m.rec` within `limit` bytes.
 fn cluster(dir: &Path, limit: u64) -> (Simulation, Vec<ifrit_driver::Client>) {

@@ -137,7 +137,7 @@ fn scenarios_and_traces_open() {
         }
     }
 
-    let trace = Trace::read(&read("tests/fixtures/0.4.0/recordings/scenario.ftrace"));
+    let trace = Trace::read(&read("tests/fixtures/a19dc7ee/recordings/scenario.ftrace"));
     assert!(ifrit_sim::report_page(&trace.expect("trace opens")).contains("invariants hold"));
 }
 
