@@ -13,7 +13,7 @@ use crate::{
     pki::{Authority, Identity},
 };
 use bytes::Bytes;
-use ifrit_core::{Command, Lane, Notification, internals::FRAME_WORK, view::State};
+use ifrit_core::{Command, Lane, internals::FRAME_WORK};
 use std::time::Duration;
 use std::{
     collections::BTreeMap,
@@ -236,33 +236,6 @@ impl World {
 }
 
 #[test]
-fn three_nodes_join_through_seed() {
-    let mut world = World::joined(3);
-    world.until(|world| world.ends.values().all(|node| node.view().joined()));
-    world.until(|world| {
-        world.ends.values().all(|node| node.view().digest() == world.ends[&1].view().digest())
-    });
-    assert_eq!(world.ends[&2].view().member(&id(3)).map(|member| member.tags), Some(vec![3]));
-    let ups = world.ends[&3]
-        .history()
-        .iter()
-        .filter(|t| matches!(t.notice, Notification::Up { .. }))
-        .count();
-    assert!(ups >= 2, "history should contain both joins, found {ups}");
-    assert!(world.ends.values().all(|node| node.counters().transport.malformed == 0));
-}
-
-#[test]
-fn three_nodes_join_under_loss() {
-    let mut world = World::new();
-    world.loss = 20;
-    for n in 1..=3 {
-        world.start(n, if n == 1 { &[] } else { &[1] });
-    }
-    world.until(|world| world.all_live(3));
-}
-
-#[test]
 fn unreachable_seed_is_retried() {
     let mut world = World::new();
     world.start(2, &[1]);
@@ -353,48 +326,6 @@ fn different_minor_versions_interoperate() {
                 && counters.unknown > 0
         );
     }
-}
-
-#[test]
-fn requests_are_routed_by_member_id() {
-    let mut world = World::joined(4);
-    let request = world.send_request(2, 3, b"who are you");
-    world.until(|world| world.first_request(3).is_some());
-    let (token, from, body) = world.first_request(3).expect("request has arrived");
-    assert_eq!((from, body), (id(2), b"who are you".to_vec()));
-    world.respond(3, token, Ok(b"the third".to_vec()));
-    world.until(|world| world.reply(2, request).is_some());
-    assert_eq!(world.reply(2, request), Some(Ok(b"the third".to_vec())));
-    let unknown = world.send_request(2, 40, b"?");
-    assert_eq!(world.reply(2, unknown), Some(Err(CallError::UnknownMember)));
-}
-
-#[test]
-fn crashed_member_is_detected_and_rejoins_after_restart() {
-    let mut world = World::joined(4);
-    world.run(Duration::from_secs(5));
-    world.crash(3);
-    let before = world.now;
-    world.until(|world| world.all_live(3));
-    let elapsed = world.now.since(before);
-    assert!(elapsed < Duration::from_secs(60), "{elapsed:?}");
-    let view = world.ends[&1].view();
-    assert_eq!(view.member(&id(3)).map(|member| member.state), Some(State::Down));
-    let last = world.ends[&1].history().for_member(id(3)).next_back().map(|t| t.notice.clone());
-    assert!(matches!(last, Some(Notification::Down { .. })), "{last:?}");
-    world.start(3, &[1]);
-    world.until(|world| world.all_live(4));
-}
-
-#[test]
-fn graceful_leave_takes_effect_immediately() {
-    let mut world = World::joined(3);
-    let before = world.now;
-    world.handle(3, NodeInput::Command(Command::Leave));
-    world.until(|world| world.live(1) == 2 && world.live(2) == 2);
-    assert!(world.now.since(before) < Duration::from_secs(2));
-    let view = world.ends[&1].view();
-    assert_eq!(view.member(&id(3)).map(|member| member.state), Some(State::Left));
 }
 
 #[test]

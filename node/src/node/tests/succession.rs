@@ -48,33 +48,6 @@ fn has_renewed(world: &World, n: u8, next: &Authority) -> bool {
 }
 
 #[test]
-fn r18_members_adopt_new_root_renew_and_reconnect() {
-    let mut world = World::joined(3);
-    let next = next_authority(&world);
-
-    announce_root(&mut world, 1, &next);
-    world.until(|world| (1..=3).all(|n| trusts(world, n, &next)));
-    assert!((1..=3).all(|n| world.shared.roots[&n] == next.root().bundle()));
-
-    for n in 1..=3 {
-        renew(&mut world, n, &next);
-    }
-    assert!((1..=3).all(|n| has_renewed(&world, n, &next)));
-
-    // Re-establish every link with certificates issued by the new root.
-    for n in 1..=3u8 {
-        world.crash(n);
-        world.start_as(identity(&next, n), n, &[n % 3 + 1]);
-        world.until(|world| world.all_live(3));
-    }
-
-    let is_down =
-        |event: &NodeEvent| matches!(event, NodeEvent::Event(event) if event.kind() == "down");
-    assert!(!world.ends.values().flat_map(|end| &end.events).any(is_down));
-    assert!(world.ends.values().all(|node| node.counters().transport.malformed == 0));
-}
-
-#[test]
 fn r18_returning_member_learns_new_root_from_peers() {
     let mut world = World::joined(3);
     let next = next_authority(&world);

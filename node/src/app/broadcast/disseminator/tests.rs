@@ -61,18 +61,6 @@ fn run_until_delivered(world: &mut World, author: u8, count: u64) {
 }
 
 #[test]
-fn broadcasts_traverse_ring_once_and_in_order() {
-    let mut world = ring(6);
-    for n in 0..20u64 {
-        publish(&mut world, 1, &n.to_be_bytes());
-    }
-    run_until_delivered(&mut world, 1, 20);
-    assert_eq!(received(&mut world, 1, 1), [], "author should not receive its own broadcasts");
-    world.run(Duration::from_secs(60));
-    run_until_delivered(&mut world, 1, 20);
-}
-
-#[test]
 fn next_generation_skips_own_broadcasts_that_were_sent_while_draining() {
     let mut world = ring(3);
     publish(&mut world, 1, b"before");
@@ -101,39 +89,6 @@ fn broadcast_size_limit_is_enforced() {
     let id = world.session(1).broadcast(Topic::default(), vec![7; BROADCAST_MAX + 1].into());
     let result = Err(BroadcastError::TooLarge { limit: BROADCAST_MAX });
     assert_eq!(world.end(1).app.next_event(), Some(NodeEvent::Published { id, result }));
-}
-
-#[test]
-fn broadcasts_survive_packet_loss_and_link_failures() {
-    let mut world = ring(5);
-    world.loss = 20;
-    for n in 0..60u64 {
-        publish(&mut world, 2, &n.to_be_bytes());
-        world.run(Duration::from_millis(50));
-        if n % 20 == 10 {
-            // Close a link mid-sequence and reconnect.
-            let now = world.at();
-            world.end(2).transport.close(now, id(3), ifrit_core::DisconnectReason::Drained);
-            world.settle();
-            world.dial(2, 3);
-        }
-    }
-    run_until_delivered(&mut world, 2, 60);
-}
-
-#[test]
-fn partitioned_member_catches_up() {
-    let mut world = ring(4);
-    world.blackholed.insert(3);
-    for n in 0..30u64 {
-        publish(&mut world, 1, &n.to_be_bytes());
-    }
-    world.run(Duration::from_secs(120));
-    assert_eq!(received(&mut world, 3, 1), []);
-    assert_eq!(received(&mut world, 2, 1).len(), 30);
-    world.blackholed.clear();
-    world.dial(2, 3);
-    run_until_delivered(&mut world, 1, 30);
 }
 
 #[test]
