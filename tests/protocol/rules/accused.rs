@@ -293,9 +293,9 @@ fn r4_each_rebuttal_spreads_within_the_gossip_time() {
     }
 }
 
-/// Withholds the member's own new notes.
+/// Withholds the member's own new notes, so that no accusation is rebutted.
 #[derive(Debug)]
-struct NeverRebuts;
+pub(super) struct NeverRebuts;
 
 impl Interceptor for NeverRebuts {
     fn on_send(&mut self, ctx: &mut AdversaryCtx<'_>, _: MemberId, message: Message<'_>) -> bool {

@@ -11,7 +11,6 @@ mod flapping;
 mod gossip;
 mod isolated;
 mod join;
-mod liars;
 mod links;
 mod messages;
 mod notes;

@@ -1,9 +1,9 @@
 //! R20, R24, R19: epochs, restarts, leaving and equivocation.
 
 use super::{
+    accused::NeverRebuts,
     converged,
     isolated::{Harness, garbled},
-    liars::NeverRebuts,
     ms,
     revoked::start_again,
     s, without_audits,

@@ -1,6 +1,6 @@
 //! R4, R5, R7: Byzantine members withhold records from selected members.
 
-use super::{converged, liars::NeverRebuts, s};
+use super::{accused::NeverRebuts, converged, s};
 use ifrit_core::{Lane, MemberId, internals::DATAGRAM_PONG, records::Accusation};
 use ifrit_sim::{
     Setup, World,
