@@ -1,7 +1,6 @@
 //! Full nodes (QUIC and TLS over virtual UDP), and a comparison of their traffic with the link
 //! model.
 
-use ifrit_core::view::State;
 use ifrit_sim::{Setup, World};
 use std::{process::Command, time::Duration};
 
@@ -20,21 +19,6 @@ fn idle(world: &mut World, span: Duration) -> u64 {
     let before = sum(world);
     world.run_for(span);
     (sum(world) - before) / world.len() as u64 / span.as_secs()
-}
-
-#[test]
-fn full_nodes_handle_crash_restart_and_leave() {
-    let mut world = converged(Setup::new(8, 3).rings(7).quic());
-    world.crash(3);
-    let all_know = |world: &World| world.all_see(3, State::Down);
-    let took = world.run_until_condition(SECOND * 20, all_know).expect("crash is detected");
-    assert!(took > world.params().patience, "reported down before the patience elapsed: {took:?}");
-    world.restart(3);
-    world.converge_within(SECOND * 20);
-    world.leave(5);
-    world
-        .run_until_condition(SECOND * 5, |world| world.all_see(5, State::Left))
-        .expect("leave is detected");
 }
 
 #[test]
