@@ -9,11 +9,7 @@ use ifrit_node::{BroadcastError, internals::BROADCAST_BURST};
 const MEMBERS: usize = 5;
 
 /// Receives the next `count` broadcasts by author `of`, and returns their sequence numbers.
-async fn receive<D: Driver>(
-    from: &mut Broadcasts,
-    of: MemberId,
-    count: usize,
-) -> Vec<u64> {
+async fn receive<D: Driver>(from: &mut Broadcasts, of: MemberId, count: usize) -> Vec<u64> {
     let mut received = Vec::new();
     let all = async {
         while received.len() < count {
