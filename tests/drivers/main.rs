@@ -33,17 +33,25 @@ mod values;
 /// Generates one `#[test]` per scenario, driver and threading mode. They are grouped by scenario,
 /// so that the variants of a scenario that waits for a timer wait at the same time.
 ///
-/// An attribute before a scenario applies to all variants, and one after it to the single-runtime
-/// variants.
+/// Two variants run by default, which together cover both drivers and both modes. The other two are
+/// marked as slow. An attribute before a scenario applies to all variants, and one after it to the
+/// default variant on smol.
 macro_rules! on_both_drivers {
-    ($($(#[$all:meta])* $module:ident :: $scenario:ident $(#[$single:meta])?),* $(,)?) => {$(
+    ($($(#$all:tt)* $module:ident :: $scenario:ident $(#$smol:tt)?),* $(,)?) => {$(
         mod $scenario {
-            on_both_drivers!(@test tokio_driver, OnTokio, Dedicated, $(#[$all])* $module::$scenario);
-            on_both_drivers!(@test smol_driver, OnSmol, Dedicated, $(#[$all])* $module::$scenario);
-            on_both_drivers!(@test tokio_single_runtime, OnTokio, SingleRuntime, $(#[$all])* $(#[$single])? $module::$scenario);
-            on_both_drivers!(@test smol_single_runtime, OnSmol, SingleRuntime, $(#[$all])* $(#[$single])? $module::$scenario);
+            on_both_drivers!(@test tokio_driver, OnTokio, Dedicated, $(#$all)* $module::$scenario);
+            on_both_drivers!(@test smol_single_runtime, OnSmol, SingleRuntime, $(#$all)* $(#$smol)? $module::$scenario);
+            on_both_drivers!(@slow smol_driver, OnSmol, Dedicated, $(#$all)* $module::$scenario);
+            on_both_drivers!(@slow tokio_single_runtime, OnTokio, SingleRuntime, $(#$all)* $module::$scenario);
         }
     )*};
+    // A test can have only one reason to be ignored.
+    (@slow $mode:ident, $driver:ty, $threading:ident, #[ignore = $reason:tt] $($rest:tt)*) => {
+        on_both_drivers!(@test $mode, $driver, $threading, #[ignore = $reason] $($rest)*);
+    };
+    (@slow $mode:ident, $driver:ty, $threading:ident, $($rest:tt)*) => {
+        on_both_drivers!(@test $mode, $driver, $threading, #[ignore = "slow; run by .ci/run"] $($rest)*);
+    };
     (@test $mode:ident, $driver:ty, $threading:ident, $(#[$attribute:meta])* $module:ident :: $scenario:ident) => {
         #[test]
         $(#[$attribute])*
