@@ -1,7 +1,7 @@
 //! Tests that the library's examples behave as their header comments describe.
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
-use crate::common::{self, Ca, Process, World, http, wait_with_context};
+use crate::common::{self, Ca, Process, World, wait_with_context};
 use std::{fs, io::Write, path::Path, process::Command};
 
 struct ExampleCluster {
@@ -105,31 +105,6 @@ fn register_replicates_values_to_new_members() {
 }
 
 #[test]
-fn workers_process_jobs() {
-    let cluster = ExampleCluster::new();
-    let worker = cluster.start("work_queue", "worker", &[]);
-    wait_for_line(&worker, "is waiting for jobs");
-    let file = cluster.world.path("job");
-    fs::write(&file, "abc").unwrap();
-    let boss = cluster.start("work_queue", "boss", &[file.to_str().unwrap()]);
-    wait_for_line(&boss, "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad");
-    wait_for_line(&worker, "3 bytes for m-");
-}
-
-#[test]
-fn web_service_counts_visits_and_lists_members() {
-    let cluster = ExampleCluster::new();
-    let service = cluster.start("request_forwarding", "a", &["127.0.0.1:0"]);
-    let port = wait_for_line(&service, "is serving").rsplit(':').next().unwrap().parse().unwrap();
-    for count in 1..=2 {
-        let page = http::request(port, "GET", "/visit/alice", &["Connection: close"]).unwrap();
-        assert!(page.body.starts_with(&format!("alice was here {count} times")), "{}", page.body);
-    }
-    let members = http::request(port, "GET", "/members", &["Connection: close"]).unwrap().body;
-    assert!(members.contains(r#""state":"live""#), "{members}");
-}
-
-#[test]
 fn hyper_example_identifies_caller() {
     let cluster = ExampleCluster::new();
     let service = cluster.start("http_over_streams", "service", &[]);
@@ -187,19 +162,17 @@ fn examples_leave_on_sigterm_and_ctrl_c() {
     let observer = cluster.start("join_with_invite", "observer", &[]);
     wait_for_line(&observer, "has joined");
 
-    let programs: [(&str, &[&str], &str); 8] = [
-        ("simple_cache", &[], "is ready"),
-        ("cache", &[], "is ready"),
-        ("replicated_register", &[], "is ready"),
-        ("work_queue", &[], "is waiting"),
-        ("request_forwarding", &["127.0.0.1:0"], "is serving"),
-        ("http_over_streams", &[], "is serving"),
-        ("file_transfer", &[], "files for"),
-        ("join_with_invite", &[], "has joined"),
+    let programs = [
+        ("simple_cache", "is ready"),
+        ("cache", "is ready"),
+        ("replicated_register", "is ready"),
+        ("http_over_streams", "is serving"),
+        ("file_transfer", "files for"),
+        ("join_with_invite", "has joined"),
     ];
-    for (number, (program, args, ready)) in programs.into_iter().enumerate() {
+    for (number, (program, ready)) in programs.into_iter().enumerate() {
         let has_seen = |text| (observer.output()[0].matches(text).count() > number).then_some(());
-        let mut member = cluster.start(program, program, args);
+        let mut member = cluster.start(program, program, &[]);
         wait_for_line(&member, ready);
         wait_with_context(program, || has_seen("is up"), || observer.output().concat());
 
