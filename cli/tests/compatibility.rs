@@ -1,4 +1,4 @@
-//! Checks the agent's files and interfaces against those of every release
+//! Checks the agent's files and interfaces against those of earlier commits
 //! (docs/reference/compatibility.md).
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
@@ -10,11 +10,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Returns the directory of each release whose interfaces were recorded.
-fn releases() -> Vec<PathBuf> {
+/// Returns the directory of each set of fixtures that has the file `name`.
+fn releases_with(name: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures"));
     let paths = entries.unwrap().map(|entry| entry.unwrap().path());
-    let releases = Vec::from_iter(paths.filter(|path| path.join("commands.txt").exists()));
+    let releases = Vec::from_iter(paths.filter(|path| path.join(name).exists()));
     assert!(!releases.is_empty());
     releases
 }
@@ -85,18 +85,71 @@ fn shape(value: Value) -> Value {
 }
 
 #[test]
-fn agent_keeps_settings_services_and_api() {
-    releases().into_iter().for_each(assert_settings_services_and_api);
+fn agent_keeps_settings_and_services() {
+    for release in releases_with("member/services.json") {
+        let world = World::new();
+        restore(&world, &release);
+        assert_services(&world.agent("member", &[]).started());
+    }
 }
 
-fn assert_settings_services_and_api(release: PathBuf) {
-    let world = World::new();
-    restore(&world, &release);
-    let agent = world.agent("member", &[]).started();
-    assert_services(&agent);
+#[test]
+fn agent_keeps_values_their_deadlines_and_tags() {
+    for release in releases_with("member/published.json") {
+        let mut saved: Value = fixture(&release, "member/published.json").parse().unwrap();
+        saved["boot"] = "an earlier boot".into();
+        assert_published(&saved, true);
 
-    let old: Value = serde_json::from_str(&fixture(&release, "openapi.json")).unwrap();
-    let new = agent.api("GET openapi.json", "").json();
+        // After a reboot, the wall clock ends a value's TTL.
+        let mut ended = saved.clone();
+        ended["values"]["leased"]["wall_expires"]["secs_since_epoch"] = 0.into();
+        assert_published(&ended, false);
+
+        // Otherwise the time since boot does.
+        saved["boot"] = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok().into();
+        saved["values"]["leased"]["expires"]["secs"] = 0.into();
+        assert_published(&saved, false);
+    }
+}
+
+/// Starts an agent that has `saved` as its `published.json`, and checks what it publishes.
+fn assert_published(saved: &Value, has_lease: bool) {
+    let world = World::new();
+    Ca::init(&world, "ca").issue(&world, "member");
+    fs::write(world.path("member/published.json"), saved.to_string()).unwrap();
+
+    // These are the tags of the settings under which the file was written.
+    let agent = world.agent("member", &["--tags", "zone=a,disk=ssd,old=yes"]).started();
+
+    let get = |path: &str| {
+        let call = || agent.api(&format!("GET {path}"), "");
+        let answer = || Some(call()).filter(|response| response.status == 200);
+        wait_with_context("the agent has a complete view", answer, || call().body).json()
+    };
+    assert_eq!(get("members")[0]["tags"], json!({"disk": "ssd", "rack": "7", "zone": "b"}));
+
+    let mut values = vec![
+        json!({"member": agent.id, "key": "binary", "base64": "AP8="}),
+        json!({"member": agent.id, "key": "leased", "text": "for a century"}),
+        json!({"member": agent.id, "key": "text", "text": "hello"}),
+    ];
+    values.retain(|value| has_lease || value["key"] != "leased");
+    assert_eq!(get("values"), json!(values));
+}
+
+#[test]
+fn api_keeps_its_operations_and_schemas() {
+    let world = World::new();
+    Ca::init(&world, "ca").issue(&world, "member");
+    let api = world.agent("member", &[]).started().api("GET openapi.json", "").json();
+
+    for release in releases_with("openapi.json") {
+        assert_api(&release, &api);
+    }
+}
+
+fn assert_api(release: &Path, new: &Value) {
+    let old: Value = serde_json::from_str(&fixture(release, "openapi.json")).unwrap();
     for section in ["/paths", "/components/schemas"] {
         for (name, old) in old.pointer(section).unwrap().as_object().unwrap() {
             assert!(extends(&new.pointer(section).unwrap()[name], old), "{name} has changed");
@@ -105,7 +158,7 @@ fn assert_settings_services_and_api(release: PathBuf) {
 
     for (path, operations) in old["paths"].as_object().unwrap() {
         for (method, operation) in operations.as_object().unwrap() {
-            let now = required(&new, &new["paths"][path][method]);
+            let now = required(new, &new["paths"][path][method]);
             assert_eq!(now, required(&old, operation), "{method} {path}");
         }
     }
@@ -125,8 +178,8 @@ fn secret_of_an_open_cluster_still_admits_members() {
 }
 
 #[test]
-fn flags_settings_and_metrics_keep_their_names() {
-    releases().into_iter().for_each(assert_names);
+fn flags_and_settings_keep_their_names() {
+    releases_with("commands.txt").into_iter().for_each(assert_names);
 }
 
 fn assert_names(release: PathBuf) {
@@ -139,17 +192,22 @@ fn assert_names(release: PathBuf) {
             assert!(words.contains(&name), "`ifrit {command}` lacks {name}");
         }
     }
+}
 
+#[test]
+fn metrics_keep_their_names() {
     // Another test checks this page against a running agent.
     let page = document("reference/metrics.md");
-    for row in fixture(&release, "metrics.txt").lines() {
-        assert!(page.contains(row), "{row}");
+    for release in releases_with("metrics.txt") {
+        for row in fixture(&release, "metrics.txt").lines() {
+            assert!(page.contains(row), "{row}");
+        }
     }
 }
 
 #[test]
 fn json_output_keeps_its_fields() {
-    releases().into_iter().for_each(assert_json_fields);
+    releases_with("output.jsonl").into_iter().for_each(assert_json_fields);
 }
 
 /// Each line of the fixture has a command, and the fields and types of its rows. The commands run

@@ -3,10 +3,10 @@
 use super::{output_in, succeeds_in};
 use ifrit_driver::Limits;
 use ifrit_sim::app::Simulation;
+use serde_json::Value;
 use std::{fs, path::Path, time::Duration};
 
-const OLD_RECORDING: &str =
-    concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures/a19dc7ee/recordings/e35d8b48.rec");
+const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/fixtures");
 
 /// Starts three members, of which member 0 records to `m.rec` within `limit` bytes.
 fn cluster(dir: &Path, limit: u64) -> (Simulation, Vec<ifrit_driver::Client>) {
@@ -109,7 +109,8 @@ fn file_of_zeros_stops_neither_a_start_nor_a_replay() {
 #[test]
 fn recording_of_an_earlier_version_shows_its_crash_and_where_the_replay_differs() {
     let dir = tempfile::tempdir().unwrap();
-    fs::copy(OLD_RECORDING, dir.path().join("old.rec")).unwrap();
+    let old = Path::new(FIXTURES).join("a19dc7ee/recordings/e35d8b48.rec");
+    fs::copy(old, dir.path().join("old.rec")).unwrap();
 
     let output = output_in(&dir, "replay old.rec --timeline");
     let text = String::from_utf8(output.stdout).unwrap();
@@ -121,4 +122,43 @@ fn recording_of_an_earlier_version_shows_its_crash_and_where_the_replay_differs(
     assert!(
         fs::read_to_string(dir.path().join("page.html")).unwrap().contains("behaves differently")
     );
+}
+
+#[test]
+fn timeline_of_an_earlier_version_shows_every_event() {
+    let sets = fs::read_dir(FIXTURES).unwrap().map(|set| set.unwrap().path().join("recordings"));
+    let sets = Vec::from_iter(sets.filter(|set| set.join("member.rec.timeline").exists()));
+    assert!(!sets.is_empty());
+
+    let events = |text: &str| {
+        let lines = text.lines().filter_map(|line| line.parse::<Value>().ok());
+        Vec::from_iter(lines.filter(|line| line["type"] == "event"))
+    };
+    for set in sets {
+        let dir = tempfile::tempdir().unwrap();
+        for name in ["member.rec", "member.rec.timeline"] {
+            fs::copy(set.join(name), dir.path().join(name)).unwrap();
+        }
+
+        let stored = events(&fs::read_to_string(set.join("member.rec.timeline")).unwrap());
+        let shown = events(&succeeds_in(&dir, "replay member.rec.timeline --timeline --json"));
+        assert_eq!(shown.len(), stored.len(), "{shown:#?}");
+
+        for (shown, stored) in shown.iter().zip(&stored) {
+            assert_eq!(shown["observer"], "web-1");
+            for key in ["elapsed_ms", "message", "findings"] {
+                assert_eq!(shown[key], stored[key], "{key}");
+            }
+            for (key, value) in stored["event"].as_object().unwrap() {
+                assert_eq!(shown[key], *value, "{key}");
+            }
+        }
+
+        // The inputs show the incident too, whether or not this version reacts to them as that did.
+        let replayed = output_in(&dir, "replay member.rec --timeline --json");
+        let replayed = events(&String::from_utf8(replayed.stdout).unwrap());
+        let is_incident =
+            |line: &Value| line["event"] == "down" && line["member"]["name"] == "web-2";
+        assert!(replayed.iter().any(is_incident), "{replayed:#?}");
+    }
 }

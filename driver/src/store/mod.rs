@@ -18,6 +18,9 @@
 //! replaced atomically, and the previous version is kept. If a file is corrupt, the previous
 //! version is used and a [`Warning`] is reported.
 
+#[cfg(all(test, feature = "driver"))]
+#[expect(clippy::disallowed_methods, reason = "these tests run on the real host")]
+mod compatibility;
 mod identity;
 pub(crate) mod pem;
 mod state;
