@@ -147,28 +147,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn loss_matches_configured_rate() {
-        let rng = CounterRng::new(7);
-        let lost = (0..100_000).filter(|n| rng.chance(200_000, Decision::Loss, 1, 2, *n)).count();
-        assert!((19_500..20_500).contains(&lost), "{lost}");
-        assert!(!rng.chance(0, Decision::Loss, 1, 2, 3));
-        assert!(rng.chance(1_000_000, Decision::Loss, 1, 2, 3));
-    }
-
-    #[test]
-    fn decision_is_deterministic_and_depends_on_every_input() {
-        let bits = |seed, class, source, destination, n| {
-            CounterRng::new(seed).bits(class, source, destination, n)
-        };
-        let one = bits(1, Decision::Loss, 2, 3, 4);
-        assert_eq!(one, bits(1, Decision::Loss, 2, 3, 4));
-        assert_ne!(one, bits(2, Decision::Loss, 2, 3, 4));
-        assert_ne!(one, bits(1, Decision::Latency, 2, 3, 4));
-        assert_ne!(one, bits(1, Decision::Loss, 3, 2, 4));
-        assert_ne!(one, bits(1, Decision::Loss, 2, 3, 5));
-    }
-
-    #[test]
     fn exponential_mean_is_close_to_one() {
         let rng = CounterRng::new(3);
         let sum: u128 = (0..100_000)

@@ -130,6 +130,21 @@ fn sweep_shards_cover_all_seeds() {
 }
 
 #[test]
+fn sweep_takes_a_range_of_seeds_and_rejects_bad_ranges_and_shards() {
+    let sweep =
+        |option, value| ifrit_sim(&["sweep", "leave", "--members", "6", "--json", option, value]);
+    let outcomes = lines(&sweep("--seeds", "100..102"));
+    assert_eq!(Vec::from_iter(outcomes.iter().map(|outcome| outcome.seed)), [100, 101]);
+
+    for seeds in ["0", "5..5", "x"] {
+        assert_eq!(sweep("--seeds", seeds).status.code(), Some(2), "{seeds}");
+    }
+    for shard in ["4/4", "0/0", "1", "a/b"] {
+        assert_eq!(sweep("--shard", shard).status.code(), Some(2), "{shard}");
+    }
+}
+
+#[test]
 fn sweep_reports_every_run() {
     let swept = ifrit_sim(&[
         "sweep",

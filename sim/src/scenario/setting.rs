@@ -82,17 +82,3 @@ impl fmt::Display for Setting {
         write!(f, "{}={}", self.key, self.value)
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn alternatives_are_split_at_outer_commas() {
-        let setting: Setting = r#"at.0.do=5s, { ids = [1, 2] },"a,b""#.parse().unwrap();
-        let alternatives: Vec<_> = setting.alternatives().iter().map(Setting::to_string).collect();
-        assert_eq!(alternatives, ["at[0].do=5s", "at[0].do={ ids = [1, 2] }", r#"at[0].do="a,b""#]);
-
-        assert!(["members", "=1", "a..b=1"].iter().all(|text| text.parse::<Setting>().is_err()));
-    }
-}

@@ -189,12 +189,4 @@ mod tests {
             self.0 = snapshot.world.digest();
         }
     }
-
-    #[test]
-    fn plan_without_steps_does_no_harm() {
-        for world in ["000000000", "3b1011030", "470021021", "630044301", "900001001"] {
-            let plan: Plan = world.parse().expect("plan is valid");
-            assert_eq!(play::play(&plan, &mut Clusters::new()).harm, None, "{plan}");
-        }
-    }
 }

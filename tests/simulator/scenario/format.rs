@@ -1,6 +1,6 @@
 //! Errors in scenario files include the file, line and key, and suggest a correction.
 
-use ifrit_sim::scenario::{Scenario, ScenarioAction, Selector};
+use ifrit_sim::scenario::{Scenario, ScenarioAction, Selector, Setting};
 
 const HEAD: &str = "format = 1\nname = \"x\"\nmembers = 10\nuntil = \"60s\"\n";
 
@@ -231,4 +231,13 @@ fn contradictory_input_is_reported_with_its_line() {
         let found = parse_error(rest);
         assert!(found.starts_with(&format!("x.toml:{error}")), "{found}");
     }
+}
+
+#[test]
+fn alternatives_are_split_at_outer_commas() {
+    let setting: Setting = r#"at.0.do=5s, { ids = [1, 2] },"a,b""#.parse().unwrap();
+    let alternatives: Vec<_> = setting.alternatives().iter().map(Setting::to_string).collect();
+    assert_eq!(alternatives, ["at[0].do=5s", "at[0].do={ ids = [1, 2] }", r#"at[0].do="a,b""#]);
+
+    assert!(["members", "=1", "a..b=1"].iter().all(|text| text.parse::<Setting>().is_err()));
 }

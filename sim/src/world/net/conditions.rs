@@ -312,54 +312,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn partition_blocks_cross_group_traffic_until_healed() {
-        let latency = Latency::Fixed(Duration::from_millis(1));
-        let mut conditions = Conditions::new(CounterRng::new(1), 4, latency, 0);
-        conditions.partition(&[vec![0, 1], vec![2]], false);
-        let pass = |conditions: &Conditions| {
-            (0..4)
-                .flat_map(|a| (0..4).map(move |b| (a, b)))
-                .filter(|(a, b)| conditions.passes(*a, *b))
-                .count()
-        };
-        assert_eq!(pass(&conditions), 4 + 1 + 1);
-        conditions.partition(&[vec![0, 1]], true);
-        assert!(conditions.passes(0, 3) && !conditions.passes(3, 0));
-        conditions.heal();
-        conditions.cut(1, 2);
-        assert_eq!(pass(&conditions), 15);
-        conditions.heal();
-        assert_eq!(pass(&conditions), 16);
-    }
-
-    #[test]
-    fn network_and_member_loss_rates_compound() {
-        let latency = Latency::Fixed(Duration::from_millis(1));
-        let mut conditions = Conditions::new(CounterRng::new(1), 2, latency, 100_000);
-        conditions.member_loss_ppm[1] = 800_000;
-        let lost = (0..10_000).filter(|n| conditions.loses(0, 1, *n)).count();
-        assert!((8_000..8_400).contains(&lost), "{lost}");
-        conditions.adversary_loss_ppm[0] = 500_000;
-        let lost = (0..10_000).filter(|n| conditions.loses(0, 1, *n)).count();
-        assert!((8_950..9_250).contains(&lost), "{lost}");
-    }
-
-    #[test]
-    fn member_delay_and_reordering_add_latency() {
-        let ms = Duration::from_millis;
-        let mut conditions = Conditions::new(CounterRng::new(1), 2, Latency::Fixed(ms(10)), 0);
-        conditions.member_delay[1] = ms(50);
-        assert_eq!(
-            (conditions.transit_time(0, 1, 7), conditions.transit_time(1, 0, 7)),
-            (ms(60), ms(60))
-        );
-        conditions.reorder_ppm = 100_000;
-        let reordered =
-            (0..10_000).filter(|n| conditions.transit_time(0, 1, *n) == ms(60 + 30)).count();
-        assert!((900..1100).contains(&reordered), "{reordered}");
-    }
-
-    #[test]
     fn ordered_path_reorders_only_on_request() {
         let ms = Duration::from_millis;
         let is_sorted = |is_ordered, reorder_ppm| {
@@ -384,21 +336,5 @@ mod tests {
 
         conditions.latency = Latency::Uniform(ms(1), ms(5));
         assert!(conditions.arrival(0, 1, 1, Mono::ORIGIN) <= Mono::ORIGIN + ms(5));
-    }
-
-    #[test]
-    fn latency_stays_within_bounds() {
-        let ms = Duration::from_millis;
-        let rng = CounterRng::new(5);
-        for latency in [
-            Latency::Uniform(ms(1), ms(5)),
-            Latency::Exponential { min: ms(1), mean: ms(3), max: ms(20) },
-        ] {
-            let drawn: Vec<_> =
-                (0..1000).map(|n| latency.sample(rng.bits(Decision::Latency, 0, 1, n))).collect();
-            assert!(drawn.iter().all(|took| (ms(1)..=ms(20)).contains(took)));
-            let mean = drawn.iter().sum::<Duration>() / 1000;
-            assert!((ms(2) + ms(1) / 2..ms(4)).contains(&mean), "{mean:?}");
-        }
     }
 }

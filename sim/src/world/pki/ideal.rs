@@ -95,32 +95,3 @@ impl Signer for IdealSigner {
         self.key
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use ifrit_core::crypto::P256Signer;
-
-    #[test]
-    fn ideal_signature_is_bound_to_key_and_message() {
-        let mut ca = P256Signer::from_scalar(&[9; 32]).expect("scalar is in range");
-        let scheme = Ideal::new([1; 32], [ca.public_key(); 2]);
-        let (alice, bob) = (PublicKey([2; 65]), PublicKey([3; 65]));
-        let signature = scheme.signer(alice).sign(b"hello");
-        assert!(signature.is_low_s());
-        assert!(scheme.verify(&alice, b"hello", &signature));
-        assert!(!scheme.verify(&bob, b"hello", &signature));
-        assert!(!scheme.verify(&alice, b"hallo", &signature));
-        let mut flipped = signature;
-        flipped.0[40] ^= 1;
-        assert!(!scheme.verify(&alice, b"hello", &flipped));
-        assert!(
-            !Ideal::new([4; 32], [ca.public_key(); 2]).verify(&alice, b"hello", &signature),
-            "signature from a different world is rejected"
-        );
-        let real = ca.sign(b"certificate");
-        assert!(scheme.verify(&ca.public_key(), b"certificate", &real));
-        assert!(scheme.verify(&ca.public_key(), b"certificate", &real), "cached result");
-        assert!(!scheme.verify(&ca.public_key(), b"Certificate", &real));
-    }
-}

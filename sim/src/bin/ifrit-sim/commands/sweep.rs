@@ -63,7 +63,7 @@ pub(crate) struct Args {
     shard: Option<Shard>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 struct Shard {
     index: usize,
     of: usize,
@@ -79,7 +79,7 @@ fn shard(text: &str) -> Result<Shard, String> {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 struct Seeds(std::ops::Range<u64>);
 
 fn seeds(text: &str) -> Result<Seeds, String> {
@@ -220,23 +220,5 @@ fn summary(runs: &[Run]) {
 
     for run in runs.iter().filter(|run| !run.has_passed()) {
         output::line(&format!("failed: {}   # {}", run.job.command(), run.reason()));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn seeds_parse_as_count_or_range() {
-        assert_eq!(seeds("3"), Ok(Seeds(0..3)));
-        assert_eq!(seeds("100..200"), Ok(Seeds(100..200)));
-        assert!(seeds("0").is_err() && seeds("5..5").is_err() && seeds("x").is_err());
-    }
-
-    #[test]
-    fn shards_are_numbered_from_zero() {
-        assert_eq!(shard("3/4"), Ok(Shard { index: 3, of: 4 }));
-        assert!(["4/4", "0/0", "1", "a/b"].into_iter().all(|text| shard(text).is_err()));
     }
 }
