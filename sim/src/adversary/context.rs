@@ -173,12 +173,6 @@ impl AdversaryCtx<'_> {
         false
     }
 
-    /// Removes the controlled member's notes, for strategies that issue their own.
-    pub(super) fn send_without_own_note(&mut self, to: MemberId, message: Message<'_>) -> bool {
-        let me = self.id;
-        self.send_filtered(to, message, |bundle| bundle.id == me && bundle.note.is_some())
-    }
-
     /// Removes the accusations signed by the controlled member.
     pub(super) fn send_without_own_accusations(
         &mut self,
@@ -203,13 +197,5 @@ impl AdversaryCtx<'_> {
         bundles.retain(|bundle| !bundle.is_empty());
         self.send_frame(to, lane, records(&bundles));
         false
-    }
-
-    /// Returns `true` if `message` contains a note from the controlled member. The unmodified core
-    /// must not see notes that the adversary signed in its name.
-    pub(crate) fn has_own_note(&self, message: Message<'_>) -> bool {
-        let Message::Frame(_, frame) = message else { return false };
-        let is_own = |bundle: &Bundle| bundle.id == self.id && bundle.note.is_some();
-        read_records(frame).is_some_and(|bundles| bundles.iter().any(is_own))
     }
 }

@@ -20,14 +20,15 @@ mod messages;
 mod meter;
 mod outcome;
 mod runner;
-mod script;
+#[cfg_attr(not(feature = "command"), path = "script/absent.rs")]
+pub(crate) mod script;
 mod selector;
 mod stats;
 mod timeline;
 mod usage;
 mod witness;
 
-pub(crate) use {calls::CallCounter, outcome::round, runner::Runner, script::CERTIFICATE_AGE};
+pub(crate) use {calls::CallCounter, outcome::round, runner::Runner};
 
 pub use calls::{Completion, Operation};
 pub use expectations::Expectation;

@@ -47,6 +47,7 @@ impl<'a> Timeline<'a> {
     }
 
     /// Drops the remaining occurrences of an entry.
+    #[cfg(feature = "command")]
     pub(super) fn end(&mut self, entry: usize) {
         self.next.retain(|occurrence| occurrence.entry != entry);
     }

@@ -1,5 +1,4 @@
-//! The steps of scripted attackers. The [search](crate::search) writes the attacks that it finds as
-//! such steps.
+//! The steps of scripted attackers. The search writes the attacks that it finds as such steps.
 
 use super::{is_default, value};
 use serde::{Deserialize, Serialize};

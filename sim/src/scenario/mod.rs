@@ -9,7 +9,8 @@ mod bundled;
 mod document;
 mod expect;
 mod fault_trace;
-pub(crate) mod generate;
+#[cfg(feature = "command")]
+mod generate;
 mod groups;
 mod identity;
 mod inputs;
@@ -31,6 +32,7 @@ pub use action::{At, ContactPool, ScenarioAction};
 pub use bundled::{BUNDLED, Bundled, description};
 pub use document::Error;
 pub use expect::{Expect, ExpectCalls};
+#[cfg(feature = "command")]
 pub use generate::{generate, generated_name, theme_names};
 pub use identity::{CaAction, CaTable, DiskAction};
 pub use inputs::Inputs;
@@ -51,6 +53,12 @@ use std::path::{Path, PathBuf};
 
 /// Maximum number of seeds in a range, which keeps their list and their results in memory.
 pub const SEED_COUNT_MAX: u64 = 1_000_000;
+
+/// The prefix of a generated scenario's pseudo file name.
+const GENERATED: &str = "generated:";
+
+/// The end of an error about something that this build leaves out.
+const NEED_COMMAND: &str = "need the feature `command` of ifrit-sim";
 
 /// A validated scenario. To vary it, pass [`Setting`]s to [`Scenario::read_with`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -322,6 +330,7 @@ impl PartialEq for Line {
 
 impl Scenario {
     /// Creates a scenario in which nothing happens.
+    #[cfg(any(test, feature = "command"))]
     pub(crate) fn new(name: String, members: usize, until: Duration) -> Self {
         Self {
             file: format!("{name}.toml"),
@@ -392,8 +401,12 @@ impl Scenario {
     fn text_from(inputs: &mut Inputs, path: &Path) -> Result<String, Error> {
         let file = path.display().to_string();
         let error = |reason| Error { file: file.clone(), line: 0, key: String::new(), reason };
+        #[cfg(feature = "command")]
         if let Some(generated) = generate::by_name(&file) {
             return generated.map_err(error);
+        }
+        if !cfg!(feature = "command") && file.starts_with(GENERATED) && !path.is_file() {
+            return Err(error(format!("generated scenarios {NEED_COMMAND}")));
         }
         if let Some(text) = bundled::find(&file).filter(|_| !path.is_file()) {
             return Ok(text.to_owned());

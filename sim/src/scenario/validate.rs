@@ -2,8 +2,8 @@
 
 use super::{
     Adversary, At, CaAction, CaTable, CallKind, ContactPool, Error, Expect, Inputs, Load,
-    NO_STRATEGY, PathKeys, Scenario, ScenarioAction, SeedEntry, Selector, Setting, Site, Source,
-    Start, attack::SCRIPTED, document::Document, groups::GroupsOnly,
+    NEED_COMMAND, NO_STRATEGY, PathKeys, Scenario, ScenarioAction, SeedEntry, Selector, Setting,
+    Site, Source, Start, attack::SCRIPTED, document::Document, groups::GroupsOnly,
 };
 use crate::{
     adversary::{self, PLACEMENT_PARAMS, STABLE},
@@ -299,14 +299,23 @@ impl Validator<'_> {
     fn adversary(&self, key: &str, adversary: &Adversary) -> Result<(), Error> {
         let params = match adversary::strategy(&adversary.strategy) {
             Some(strategy) => strategy.params,
-            None if [SCRIPTED, NO_STRATEGY].contains(&adversary.strategy.as_str()) => &[],
+            None if adversary.strategy == NO_STRATEGY => &[],
+            None if adversary.strategy == SCRIPTED => {
+                let reason = format!("scripted attacks {NEED_COMMAND}");
+                self.ensure(cfg!(feature = "command"), &format!("{key}.strategy"), &reason)?;
+                &[]
+            }
             None => {
                 let names = STABLE.iter().map(|strategy| strategy.name);
-                return Err(self.document.unknown_value(
+                let mut error = self.document.unknown_value(
                     &format!("{key}.strategy"),
                     &adversary.strategy,
                     &Vec::from_iter(names.chain([NO_STRATEGY])),
-                ));
+                );
+                if !cfg!(feature = "command") {
+                    error.reason += &format!(" (unlisted strategies {NEED_COMMAND})");
+                }
+                return Err(error);
             }
         };
 

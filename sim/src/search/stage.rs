@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     rng::CounterRng,
-    run::CERTIFICATE_AGE,
+    run::script::CERTIFICATE_AGE,
     scenario::{
         Adversary, At, ContactPool, Line, Scenario, ScenarioAction, SeedEntry, Selector,
         attack::{Accused, Act, Epoch, FrameKind, SCRIPTED, TrafficKind},

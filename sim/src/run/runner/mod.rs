@@ -330,6 +330,7 @@ impl<'a> Runner<'a> {
     }
 
     /// Drops the remaining occurrences of a timeline entry.
+    #[cfg(feature = "command")]
     pub(crate) fn end_entry(&mut self, entry: usize) {
         self.timeline.end(entry);
     }

@@ -8,7 +8,7 @@ mod themes;
 use crate::{
     adversary::STRATEGIES,
     rng,
-    scenario::{Scenario, ScenarioAction},
+    scenario::{GENERATED, Scenario, ScenarioAction},
 };
 use core::time::Duration;
 use ifrit_core::params::Params;
@@ -18,8 +18,8 @@ use std::fmt::Write as _;
 /// `generated:THEME:SEED`.
 pub fn generated_name(theme: Option<&str>, seed: u64) -> String {
     match theme {
-        Some(theme) => format!("{PREFIX}{theme}:{seed}"),
-        None => format!("{PREFIX}{seed}"),
+        Some(theme) => format!("{GENERATED}{theme}:{seed}"),
+        None => format!("{GENERATED}{seed}"),
     }
 }
 
@@ -30,7 +30,7 @@ pub fn theme_names() -> impl Iterator<Item = &'static str> {
 
 /// Generates the scenario with a pseudo file name. Returns `None` for any other name.
 pub(super) fn by_name(name: &str) -> Option<Result<String, String>> {
-    let rest = name.strip_prefix(PREFIX)?;
+    let rest = name.strip_prefix(GENERATED)?;
     let Some((theme, seed)) = rest.split_once(':') else {
         return Some(Ok(generate(rest.parse().ok()?)));
     };
@@ -44,8 +44,6 @@ pub(super) fn by_name(name: &str) -> Option<Result<String, String>> {
         )),
     })
 }
-
-const PREFIX: &str = "generated:";
 
 /// Generates the text of the scenario for `seed`.
 ///

@@ -4,8 +4,9 @@
 //! *Defence*: epochs never decrease (R2, R19). An older note costs no signature check (R22), and
 //! each frame is charged to its sender (R23).
 
+use super::record_log::RecordLog;
 use crate::{
-    adversary::{Param, Strategy, StrategyInput, record_log::RecordLog},
+    adversary::{Param, Strategy, StrategyInput},
     rng::Rng,
     wire::{Bundle, read_records},
     world::interceptor::{AdversaryCtx, Interceptor, Message},

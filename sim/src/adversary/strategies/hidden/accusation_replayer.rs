@@ -4,8 +4,9 @@
 //! *Defence*: an accusation applies to a single epoch, and the rebuttal has a higher epoch (R2).
 //! Each frame is charged to its sender (R23).
 
+use super::record_log::RecordLog;
 use crate::{
-    adversary::{Param, Strategy, StrategyInput, record_log::RecordLog},
+    adversary::{Param, Strategy, StrategyInput},
     rng::Rng,
     wire::{Bundle, read_records},
     world::interceptor::{AdversaryCtx, Interceptor, Message},
