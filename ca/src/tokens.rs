@@ -95,6 +95,9 @@ pub enum TokenError {
     /// The signature is invalid.
     #[error("the token's signature is invalid")]
     Signature,
+    /// The issuer's RSA key is too short to be secure.
+    #[error("the issuer's RSA key has fewer than 2,048 bits: give the issuer a longer key")]
+    WeakKey,
     /// The token has expired, or is more than a day old.
     #[error("the token has expired or is more than a day old")]
     Expired,

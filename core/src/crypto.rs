@@ -51,7 +51,7 @@ impl Signature {
     }
 }
 
-/// A P-256 public key as an uncompressed SEC1 point (`ring` rejects compressed points).
+/// A P-256 public key as an uncompressed SEC1 point, the only form that all verifiers accept.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PublicKey(pub [u8; 65]);
 

@@ -12,8 +12,9 @@ pub use crate::{
     node::{LEAVE_MARGIN, owners::Candidates, tap::Tap},
     pki::{
         authority::{CSR_MAX, ROOT_VALIDITY, SERVICE_NAME, backdated},
-        identity::{fill_random, pkcs8},
+        identity::pkcs8,
         invite::{INVITE_MAX, INVITE_MEMBERS_MAX, SECRET_LEN, base32, parse_base32},
+        provider::backend,
     },
     renewal::list_id,
     transport::provider,

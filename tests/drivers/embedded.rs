@@ -84,13 +84,6 @@ fn example(name: &str) -> PathBuf {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.args(["build", "--workspace", "--message-format=json", "--example", name]);
 
-    // Cargo sets these for the test. Build scripts watch them, and would run again.
-    for (name, _) in std::env::vars() {
-        if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") {
-            cargo.env_remove(name);
-        }
-    }
-
     let output = cargo.output().expect("failed to run cargo");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 

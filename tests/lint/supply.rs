@@ -81,7 +81,7 @@ fn default_features_link_no_database_or_metrics() {
             assert!(!links(package, "", name), "{package} links {name}");
         }
     }
-    assert!(!links("ifrit", "ca", "rsa") && links("ifrit", "tokens", "rsa"));
+    assert!(!links("ifrit", "ca", "jsonwebtoken") && links("ifrit", "tokens", "jsonwebtoken"));
     // The simulator is only a dependency of tests, and runs the real CA.
     assert!(!links("ifrit-sim", "", "prometheus-client"));
     assert!(!links("ifrit-driver", "driver", "redb"), "the driver must not link the CA");
@@ -91,6 +91,25 @@ fn default_features_link_no_database_or_metrics() {
     );
     assert!(links("ifrit-ca", "", "redb") && links("ifrit-cli", "", "redb"));
     assert!(links("ifrit", "metrics", "prometheus-client"));
+}
+
+#[test]
+fn each_provider_links_only_its_own_library() {
+    const LIBRARIES: [&str; 5] = ["aws-lc-rs", "ring", "rsa", "p384", "ed25519-dalek"];
+    let libraries = |args: &[&str]| {
+        let tree = cargo_tree(&[&["--edges", "normal"], args].concat());
+        let names: BTreeSet<_> = tree.lines().filter_map(|line| line.split(' ').next()).collect();
+        LIBRARIES.into_iter().filter(|name| names.contains(name)).collect::<Vec<_>>()
+    };
+
+    assert_eq!(libraries(&["--workspace"]), ["aws-lc-rs"]);
+    for package in ["ifrit", "ifrit-smol", "ifrit-sim"] {
+        for library in ["aws-lc-rs", "ring"] {
+            let features = format!("tokens,rustls-{library}");
+            let args = ["--package", package, "--no-default-features", "--features", &features];
+            assert_eq!(libraries(&args), [library], "{package}");
+        }
+    }
 }
 
 /// A crate that gains a feature in tests is compiled twice, and so is everything that depends on

@@ -150,14 +150,6 @@ fn replay(out: &Path) -> Result<()> {
     command.args(["run", "--quiet", "--bin", "ifrit-sim", "--", "report", "--out"]);
     command.arg(out.join("replay.html"));
 
-    // The build script of `ring` watches these variables, so Cargo would rebuild most of the
-    // workspace.
-    for (name, _) in env::vars() {
-        if name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_") {
-            command.env_remove(name);
-        }
-    }
-
     let mut recordings = Vec::new();
     for entry in fs::read_dir(out)? {
         let entry = entry?;

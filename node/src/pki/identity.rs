@@ -1,6 +1,9 @@
 //! A member's identity: root certificate, member certificate and private key.
 
-use super::verifier::RingVerifier;
+use super::{
+    provider::backend::rand::{SecureRandom, SystemRandom},
+    verifier::RingVerifier,
+};
 use ::pem::{EncodeConfig, LineEnding, Pem};
 use ifrit_core::{
     LocalIdentity, MemberId, Wall,
@@ -8,7 +11,6 @@ use ifrit_core::{
     crypto::{P256Signer, Signer},
 };
 use p256::{SecretKey, pkcs8::EncodePrivateKey};
-use ring::rand::{SecureRandom, SystemRandom};
 use std::{io, path::PathBuf, time::Duration};
 
 /// A member's identity. Construction checks that the root, certificate and key match, but does not
@@ -136,36 +138,28 @@ impl Identity {
     }
 }
 
-/// Generates a key using the system's random number generator.
+/// Generates a key from [`random`] bytes.
 ///
 /// # Panics
-/// Panics if the system's random number generator fails.
+/// Panics if the random number generator fails.
 pub fn generate_key() -> P256Signer {
     loop {
-        let mut scalar = [0; 32];
-        fill_random(&mut scalar);
-        if let Some(key) = P256Signer::from_scalar(&scalar) {
+        if let Some(key) = P256Signer::from_scalar(&random()) {
             return key;
         }
     }
 }
 
-/// Returns bytes from the system's random number generator.
+/// Returns bytes from the crypto provider's random number generator.
+///
+/// With aws-lc-rs, the first call in a process takes tens of milliseconds, to gather entropy.
 ///
 /// # Panics
 /// Panics if the generator fails.
 pub fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
-    fill_random(&mut bytes);
+    SystemRandom::new().fill(&mut bytes).expect("random number generator failed");
     bytes
-}
-
-/// Fills `bytes` from the system's random number generator.
-///
-/// # Panics
-/// Panics if the generator fails.
-pub fn fill_random(bytes: &mut [u8]) {
-    SystemRandom::new().fill(bytes).expect("system random number generator failed");
 }
 
 /// Encodes the root as PEM, in the format read by `load_root` in `ifrit-driver`.

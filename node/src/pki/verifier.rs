@@ -1,10 +1,13 @@
 //! A fast signature verifier.
 
+use super::provider::backend::signature::{ECDSA_P256_SHA256_FIXED, UnparsedPublicKey};
 use ifrit_core::crypto::{PublicKey, Signature, Verifier};
-use ring::signature::{ECDSA_P256_SHA256_FIXED, UnparsedPublicKey};
 
-/// A verifier backed by `ring`, four times as fast as the core's
-/// [`P256Verifier`](ifrit_core::crypto::P256Verifier).
+/// First byte of an uncompressed point. aws-lc-rs also accepts the hybrid forms 6 and 7.
+const UNCOMPRESSED: u8 = 4;
+
+/// A verifier backed by the crypto provider, aws-lc-rs or ring. It is four times as fast as the
+/// core's [`P256Verifier`](ifrit_core::crypto::P256Verifier).
 ///
 /// The two verifiers must accept exactly the same signatures, or views would diverge. Both require
 /// an uncompressed point on the curve, r and s in range, and a low s.
@@ -13,7 +16,8 @@ pub struct RingVerifier;
 
 impl Verifier for RingVerifier {
     fn verify(&self, key: &PublicKey, message: &[u8], signature: &Signature) -> bool {
-        signature.is_low_s()
+        key.0[0] == UNCOMPRESSED
+            && signature.is_low_s()
             && UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, &key.0)
                 .verify(message, &signature.0)
                 .is_ok()

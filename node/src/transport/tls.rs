@@ -6,8 +6,8 @@
 //! peer, without contacting the CA.
 
 use crate::pki::{
-    identity::{Identity, pkcs8},
-    suites,
+    identity::{Identity, pkcs8, random},
+    provider::suites,
     verifier::RingVerifier,
 };
 use ifrit_core::{
@@ -102,6 +102,9 @@ impl TlsConfigs {
     /// # Errors
     /// Fails if rustls rejects the root, the certificate or the key.
     pub fn new(identity: &Identity) -> Result<Self, Error> {
+        // The first random number can be slow, and must not delay the first handshake.
+        random::<1>();
+
         let tls = Tls::new(identity, None, Arc::default(), Arc::new(provider()))?;
         let client = Arc::new(tls.client(identity.certificate.der())?);
         let server = Arc::new(tls.server(identity.certificate.der())?);

@@ -7,6 +7,7 @@ use ifrit_core::{
     certificate::Certificate,
     crypto::{P256Signer, Signer},
 };
+use ifrit_node::internals::backend::hmac;
 use serde_json::{Value, json};
 
 struct Site {
@@ -151,6 +152,21 @@ fn key_is_chosen_by_its_purpose_and_by_the_name_in_the_token() -> TestResult {
     Ok(())
 }
 
+/// Unlike the protocol's signatures, those of an issuer have a high `s` half of the time.
+#[test]
+fn token_may_have_either_form_of_its_signature() -> TestResult {
+    let (site, key) = (Site::new(), generate_key());
+    let token = site.token("a");
+    let (message, low) = token.rsplit_once('.').expect("the token is signed");
+
+    let low = BASE64URL_NOPAD.decode(low.as_bytes()).expect("the signature is base64");
+    let (r, s) = p256::ecdsa::Signature::from_slice(&low).expect("it is valid").split_scalars();
+    let high = p256::ecdsa::Signature::from_scalars(r, -s).expect("the scalars are not zero");
+
+    site.enrol(&format!("{message}.{}", BASE64URL_NOPAD.encode(&high.to_bytes())), &key)?;
+    Ok(())
+}
+
 #[test]
 fn workload_keeps_one_identity_even_after_it_expired() -> TestResult {
     let (mut site, key) = (Site::new(), generate_key());
@@ -253,14 +269,15 @@ fn invalid_tokens_get_a_clear_error_and_change_nothing() -> TestResult {
     }
     let (claims, header) =
         (site.claims("a"), |alg| json!({ "alg": alg, "kid": "1", "jwk": jwk(&key) }));
-    let secret = jsonwebtoken::EncodingKey::from_secret(&site.issuer.public_key().0)?;
+    let unsigned = |alg| format!("{}.{}", base64(&header(alg)), base64(&claims));
+    let public_secret = hmac::Key::new(hmac::HMAC_SHA256, &site.issuer.public_key().0);
+    let mac = hmac::sign(&public_secret, unsigned("HS256").as_bytes());
+    let critical = json!({ "alg": "ES256", "crit": ["exp"], "exp": 1 });
     for (token, reason) in [
-        (format!("{}.{}.", base64(&header("none")), base64(&claims)), "RS256 or ES256"),
-        (format!("{}.{}.", base64(&header("ES256")), base64(&claims)), "signature"),
-        (
-            jsonwebtoken::encode(&serde_json::from_value(header("HS256"))?, &claims, &secret)?,
-            "RS256 or ES256",
-        ),
+        (unsigned("none") + ".", "RS256 or ES256"),
+        (unsigned("ES256") + ".", "signature"),
+        (unsigned("HS256") + "." + &BASE64URL_NOPAD.encode(mac.as_ref()), "RS256 or ES256"),
+        (sign(&site.issuer, &critical, &claims), "RS256 or ES256"),
         (sign(&site.issuer, &header("RS256"), &claims), "signature"),
         (sign(&key, &header("ES256"), &claims), "signature"),
         (sign(&key, &json!({ "alg": "ES256", "kid": "2" }), &claims), "signing key"),
