@@ -114,7 +114,7 @@ impl<R: Runtime> Builder<R> {
         // (rust-lang/rust#100013).
         let resources = plan.wait_for_resources(&runtime, &clock, self.on_transient_error).boxed();
         let Resources { socket, local_addr, address, loaded, trace } = resources.await?;
-        let Loaded { identity, store, mut state, addrs } = loaded;
+        let Loaded { identity, store, mut state, addrs, seed } = loaded;
 
         let id = identity.id();
         let cluster = identity.root.params;
@@ -128,7 +128,7 @@ impl<R: Runtime> Builder<R> {
         config.addrs = addrs;
         config.tags = tags;
         config.seeds = self.seeds;
-        config.seed = fresh_seed(&provider)?;
+        config.seed = seed;
         config.gossip_interval = self.gossip_interval;
         config.broadcast_history = self.broadcast_history;
         config.is_draining = self.is_draining;
@@ -446,6 +446,7 @@ struct Loaded {
     state: SavedState,
     /// The addresses to advertise.
     addrs: Vec<SocketAddr>,
+    seed: RngSeed,
 }
 
 impl StateSource {
@@ -521,7 +522,10 @@ impl StateSource {
 
         let mut state = store.as_mut().map(Store::load).unwrap_or_default();
         state.ca = state.ca.or(ca);
-        Ok(Loaded { identity, store, state, addrs })
+
+        // The provider's first random number can be slow, so it must not be drawn on an executor.
+        let seed = fresh_seed(&host.crypto())?;
+        Ok(Loaded { identity, store, state, addrs, seed })
     }
 }
 
