@@ -508,7 +508,7 @@ impl Simulation {
     /// Panics if the future does not complete within [`WAIT_MAX`].
     pub fn run<T>(&mut self, test: impl Future<Output = T>) -> T {
         let seed = self.seed;
-        self.run_until(pin!(test), self.world.now() + WAIT_MAX).unwrap_or_else(|| {
+        self.run_until(test, self.world.now() + WAIT_MAX).unwrap_or_else(|| {
             panic!("seed {seed}: test future did not complete within {WAIT_MAX:?} of virtual time")
         })
     }
@@ -519,7 +519,7 @@ impl Simulation {
         let until = self.world.now() + Duration::from_millis(ticks.try_into().unwrap_or(u64::MAX));
 
         if self.test.has_tasks() {
-            self.run_until(pin!(pending::<()>()), until);
+            self.take_turns(pin!(pending()), until);
         } else {
             self.world.wake_clients();
             self.run_world(until);
@@ -572,12 +572,22 @@ impl Simulation {
         members.map(started).collect()
     }
 
+    /// Returns the output of `test`, unless `until` is reached first.
+    fn run_until<F: Future>(&mut self, test: F, until: Mono) -> Option<F::Output> {
+        let mut output = None;
+        self.take_turns(pin!(async { output = Some(test.await) }), until);
+        output
+    }
+
     /// Lets the test and the world take turns, until `test` completes or `until` is reached.
-    fn run_until<F: Future>(&mut self, mut test: Pin<&mut F>, until: Mono) -> Option<F::Output> {
+    ///
+    /// If this were generic, the user's crate would compile tokio's scheduler for each of its
+    /// futures, and usually without optimisation.
+    fn take_turns(&mut self, mut test: Pin<&mut dyn Future<Output = ()>>, until: Mono) {
         while self.world.now() < until {
             let now = self.world.now();
             let next = self.world.next_event().map_or(until, |at| at.min(until));
-            let (output, panics) = panics::collect(|| self.test.run(test.as_mut(), now, next));
+            let (is_complete, panics) = panics::collect(|| self.test.run(test.as_mut(), now, next));
 
             // The members that the test has woken run at the time at which it stopped.
             self.run_world(self.test.runtime.now());
@@ -585,11 +595,10 @@ impl Simulation {
             self.world.wake_clients();
             self.run_world(self.test.runtime.now());
 
-            if output.is_some() {
-                return output;
+            if is_complete {
+                return;
             }
         }
-        None
     }
 
     fn run_world(&mut self, until: Mono) {
@@ -679,8 +688,8 @@ impl TestRuntime {
     }
 
     /// Runs `test` from `now` on, until it completes, `next` is reached, or it needs a member to
-    /// run. Time advances in whole milliseconds.
-    fn run<F: Future>(&self, mut test: Pin<&mut F>, now: Mono, next: Mono) -> Option<F::Output> {
+    /// run. Time advances in whole milliseconds. Returns `true` if it has completed.
+    fn run(&self, mut test: Pin<&mut dyn Future<Output = ()>>, now: Mono, next: Mono) -> bool {
         self.runtime.advance_to(now);
         let next_tick = || Instant::now() + Duration::from_nanos(1);
 
@@ -690,10 +699,10 @@ impl TestRuntime {
 
             poll_fn(|cx| {
                 if deadline.as_mut().poll(cx).is_ready() {
-                    return Poll::Ready(None);
+                    return Poll::Ready(false);
                 }
 
-                let output = test.as_mut().poll(cx).map(Some);
+                let output = test.as_mut().poll(cx).map(|()| true);
                 if self.shared.has_woken(cx.waker()) && next_tick() < deadline.deadline() {
                     deadline.as_mut().reset(next_tick());
                 }

@@ -10,7 +10,7 @@ use crate::{
     world::{World, client::Service},
 };
 use futures_util::{FutureExt, future::LocalBoxFuture};
-use std::{fmt, fs, io, panic::AssertUnwindSafe, path::Path, pin::pin, rc::Rc};
+use std::{fmt, fs, io, panic::AssertUnwindSafe, path::Path, rc::Rc};
 
 /// Maximum number of runs that [`ScenarioTest::shrink`] tries, as for `ifrit-sim shrink`.
 const SHRINK_RUNS: usize = 400;
@@ -163,7 +163,7 @@ fn first_failure(check: &Check, world: World) -> Option<String> {
     let until = world.now() + WAIT_MAX;
 
     let mut net = Simulation::around(world);
-    let ended = net.run_until(pin!(AssertUnwindSafe(check(members)).catch_unwind()), until);
+    let ended = net.run_until(AssertUnwindSafe(check(members)).catch_unwind(), until);
     // The panic's message comes from a hook, which the test may have replaced.
     let failure = match ended {
         Some(Ok(())) => None,
