@@ -1,8 +1,8 @@
 //! Repeatedly kills the CA during concurrent enrolments. It must never lose a confirmed enrolment
 //! or issue a duplicate certificate.
 //!
-//! `IFRIT_KILLS=500 cargo test --test command ca_crash::` overrides the number of kills. Add
-//! `--nocapture` to print statistics.
+//! `IFRIT_KILLS=500 cargo test --test command ca_crash:: -- --ignored` overrides the number of
+//! kills. Add `--nocapture` to print statistics.
 #![expect(clippy::unwrap_used, reason = "test helpers should panic on failure")]
 
 use crate::common::{Ca, World, pause, wait_for};
@@ -19,7 +19,6 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-const KILLS: usize = 50;
 /// Number of concurrent enrolment threads.
 const NEWCOMERS: usize = 6;
 /// Number of uses per invite, fewer than the number of enrolment attempts.
@@ -75,7 +74,16 @@ fn enrol_repeatedly(
 
 #[test]
 fn killed_ca_never_loses_certificates_or_overuses_invites() {
-    let kills = std::env::var("IFRIT_KILLS").map_or(KILLS, |kills| kills.parse().unwrap());
+    kill_during_enrolments(8);
+}
+
+#[test]
+#[ignore = "slow; run by .ci/run"]
+fn ca_survives_many_kills() {
+    kill_during_enrolments(std::env::var("IFRIT_KILLS").map_or(50, |kills| kills.parse().unwrap()));
+}
+
+fn kill_during_enrolments(kills: usize) {
     let world = World::new();
     let mut ca = Ca::init(&world, "ca");
     let new_invite = |ca: &Ca| -> Invite { ca.invite(&world, &["--uses", "3"]).parse().unwrap() };

@@ -52,6 +52,7 @@ fn same_seed_gives_same_digest_across_processes() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn readme_commands_record_and_replay_a_scenario() {
     let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..");
     let readme = std::fs::read_to_string(root.join("README.md")).unwrap();

@@ -4,6 +4,7 @@ use ifrit_driver::{
     Builder, Bytes, Client, Handlers, Limits, Runtime,
     driver::{PacketBatch, ReadBuffer, Socket},
 };
+use ifrit_tests::sample;
 use std::{
     collections::VecDeque,
     io,
@@ -221,7 +222,7 @@ async fn link_finds_its_packet_size_and_survives_a_path_that_shrinks() {
     let mut limits = Limits::default();
     limits.packet_size = 8952;
 
-    for (packet_max, expected) in [(None, 8900..=8952), (Some(1472), 1400..=1472)] {
+    for (packet_max, expected) in sample(1, [(Some(1472), 1400..=1472), (None, 8900..=8952)]) {
         let pair = Pair::start(Net { packet_max, ..Net::default() }, limits).await;
         let transfer = pair.start_transfer().await;
         pair.assert_fast_after(MS * 3_000).await;

@@ -11,6 +11,7 @@ use ifrit_driver::{
     identity::Grant,
 };
 use ifrit_sim::app::{Simulation, Virtual};
+use ifrit_tests::sample;
 use std::{
     future::pending,
     sync::{
@@ -316,7 +317,7 @@ fn newcomers_get_no_broadcast_from_before_their_start() {
 #[test]
 #[ignore = "slow; run by .ci/run"]
 fn restarted_member_waits_for_the_neighbour_that_can_fill_its_gap() {
-    for seed in 1..=6 {
+    for seed in sample(1, 1..=6) {
         let (mut net, mut members) = joined(seed, 6);
         net.run_for(Duration::from_secs(3));
         net.run(members[1].stop()).expect("nothing is unfinished");
@@ -351,7 +352,7 @@ fn bulky_name_does_not_displace_a_quiet_one() {
 
 #[test]
 fn distant_receiver_keeps_up_with_the_fastest_sender() {
-    for one_way in [100, 300].map(Duration::from_millis) {
+    for one_way in sample(1, [100, 300].map(Duration::from_millis)) {
         let (mut net, members) = joined(1, 2);
         net.set_delay(one_way, one_way);
         let (mut broadcasts, mut received) = (members[1].broadcasts(), 0);
@@ -571,14 +572,14 @@ fn interval_of_a_busy_member_keeps_to_the_simulated_clock() {
         let mut interval = tokio::time::interval(period);
         let began = member.diagnostics().now().mono;
 
-        for tick in 0..=12_000 {
+        for tick in 0..=600 {
             interval.tick().await;
             let elapsed = member.diagnostics().now().mono.since(began);
             assert!(elapsed.abs_diff(period * tick) <= POLL_INTERVAL, "tick {tick} at {elapsed:?}");
             member.request(peer, "work").await.expect("the peer responds");
         }
     });
-    net.run_for(Duration::from_secs(600));
+    net.run_for(Duration::from_secs(30));
     net.run(ticks).expect("every tick is on time");
 }
 

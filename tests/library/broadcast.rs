@@ -8,6 +8,7 @@ use ifrit_sim::{
     Setup, World,
     app::{Capacity, Simulation},
 };
+use ifrit_tests::sample;
 use std::{
     collections::BTreeMap,
     sync::{
@@ -179,7 +180,7 @@ fn broadcasts_that_expire_during_a_partition_are_reported_as_missed() {
 #[test]
 fn bulk_of_one_author_does_not_hold_up_another() {
     for (topics, rate, queue) in
-        [(1, 250_000, SECOND / 10), (8, 250_000, SECOND * 2), (32, 64_000, SECOND * 2)]
+        sample(1, [(1, 250_000, SECOND / 10), (8, 250_000, SECOND * 2), (32, 64_000, SECOND * 2)])
     {
         let mut net = Simulation::new(1);
         let link = Capacity { rate, queue };
@@ -270,6 +271,7 @@ fn start_counting(net: &mut Simulation, count: usize, tally: &Arc<Tally>) -> Vec
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn author_on_a_narrow_uplink_waits_for_its_neighbours() {
     const COUNT: u64 = 100;
 
@@ -358,6 +360,7 @@ fn old_topics_do_not_displace_unsent_broadcasts() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn old_topics_do_not_displace_a_burst_before_it_is_forwarded() {
     check_burst_beside_old_topics(12, 30, |net| net.set_delay(SECOND / 20, SECOND / 20));
 }
@@ -365,6 +368,7 @@ fn old_topics_do_not_displace_a_burst_before_it_is_forwarded() {
 /// The backlog fills the uplink, so every response is late. If the receivers then ask every member
 /// of the site, the copies alone keep the uplink full.
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn broadcasts_from_an_edge_site_catch_up_after_an_outage() {
     const EDGE: [usize; 4] = [8, 9, 10, 11];
 

@@ -3,6 +3,7 @@
 use ifrit_driver::{Client, Event, Notice};
 use ifrit_node::ProblemKind;
 use ifrit_sim::app::{Capacity, Simulation};
+use ifrit_tests::sample;
 use std::{collections::BTreeSet, time::Duration};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -27,7 +28,7 @@ fn sent(net: &mut Simulation, member: &Client) -> u64 {
 
 #[test]
 fn distant_members_are_reported_as_too_far_and_send_little() {
-    for round_trip_ms in [300, 600, 800] {
+    for round_trip_ms in sample(1, [300, 600, 800]) {
         let mut net = Simulation::new(1);
         net.set_member_delay(4, MILLISECOND * round_trip_ms / 2);
         let members = net.start(5, |builder| builder.start());
@@ -47,7 +48,7 @@ fn distant_members_are_reported_as_too_far_and_send_little() {
 
 #[test]
 fn heavy_jitter_is_not_reported_as_loss() {
-    for reorders in [false, true] {
+    for reorders in sample(1, [false, true]) {
         let mut net = Simulation::new(1);
         let members = net.start(5, |builder| builder.start());
         net.run_for(SECOND * 20);
@@ -95,6 +96,7 @@ fn frequent_pauses_are_not_reported_as_loss() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn heavy_loss_is_not_reported_as_congestion() {
     let mut net = Simulation::new(1);
     let members = net.start(10, |builder| builder.start());

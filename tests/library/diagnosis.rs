@@ -67,6 +67,7 @@ fn packet_loss_is_reported_until_it_ends() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r1_packet_loss_is_no_longer_reported_30_s_after_its_end() {
     let mut net = crate::simulation(1);
     let members = net.start(12, member);
@@ -86,6 +87,7 @@ fn r1_packet_loss_is_no_longer_reported_30_s_after_its_end() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r1_loss_stays_reported_although_quic_makes_up_for_most_of_it() {
     let mut net = crate::simulation(1);
     net.set_delay(Duration::from_micros(300), Duration::from_micros(300));

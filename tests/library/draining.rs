@@ -8,6 +8,7 @@ use ifrit_driver::{
     service::{Health, ServiceDefinition},
 };
 use ifrit_sim::app::{Simulation, Virtual};
+use ifrit_tests::sample;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -167,7 +168,7 @@ fn claimed_keys(member: &Client) -> usize {
 
 #[test]
 fn r38_lossy_host_claims_no_keys_until_the_loss_ends_or_its_peers_have_crashed() {
-    for (seed, count) in (1..=8).zip([3, 5].into_iter().cycle()) {
+    for (seed, count) in sample(1, (1..=8).zip([3, 5].into_iter().cycle())) {
         let (mut net, members) = cluster(seed, count);
         let share = claimed_keys(&members[0]);
 
@@ -188,7 +189,7 @@ fn r38_lossy_host_claims_no_keys_until_the_loss_ends_or_its_peers_have_crashed()
 
 #[test]
 fn r38_healthy_host_does_not_drain_beside_a_lossy_and_a_crashed_peer() {
-    for seed in 1..=6 {
+    for seed in sample(1, 1..=6) {
         let (mut net, members) = cluster(seed, 3);
         net.set_member_loss(1, 0.7);
         net.crash(2);
@@ -202,7 +203,7 @@ fn r38_healthy_host_does_not_drain_beside_a_lossy_and_a_crashed_peer() {
 
 #[test]
 fn r38_lossy_host_drains_although_its_route_has_become_longer() {
-    for (delay_ms, lossless_s) in [(10, 0), (40, 0), (20, 40), (40, 40)] {
+    for (delay_ms, lossless_s) in sample(1, [(10, 0), (40, 0), (20, 40), (40, 40)]) {
         let (mut net, members) = cluster(1, 5);
         net.set_member_delay(3, MILLISECOND * delay_ms);
         net.run_for(SECOND * lossless_s);
@@ -226,6 +227,7 @@ fn r38_lossy_host_drains_behind_a_narrow_uplink() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r38_link_that_fills_up_gradually_drains_nobody() {
     let (mut net, members) = cluster(1, 8);
     net.set_member_bandwidth(0, Some(100_000));
@@ -252,6 +254,7 @@ fn r38_can_be_disabled() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r38_loss_everywhere_drains_a_tenth() {
     let (mut net, members) = cluster(1, 8);
     net.set_loss(0.45);

@@ -2,6 +2,7 @@
 
 use ifrit_driver::Client;
 use ifrit_sim::app::Simulation;
+use ifrit_tests::sample;
 use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -18,7 +19,7 @@ fn time_to_join(net: &mut Simulation, member: &Client) -> Duration {
 
 #[test]
 fn r9_newcomer_waits_for_a_distant_member() {
-    for seed in 1..=3 {
+    for seed in sample(1, 1..=3) {
         let mut net = Simulation::new(seed);
         net.set_member_delay(1, SECOND * 3 / 10);
         start(&mut net, 5);
@@ -46,6 +47,7 @@ fn r9_crashed_member_does_not_hold_up_a_restart() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r20_member_whose_clock_is_ahead_sees_members_with_old_notes() {
     // With this lease, notes are renewed after 60 to 90 minutes.
     let mut net = Simulation::builder(1).cluster(|spec| spec.lease = Some(SECOND * 7200)).build();

@@ -11,12 +11,14 @@ use ifrit_sim::{
     run,
     scenario::{Scenario, generated_name},
 };
+use ifrit_tests::sample;
 use std::{pin::pin, time::Duration};
 use tokio::time::{sleep, timeout};
 
 #[test]
 fn calls_are_isolated_under_generated_load() {
-    for seed in 0..4 {
+    // Seed 0 takes ten times as long as the others.
+    for seed in sample(1, (0..4).rev()) {
         let name = generated_name(Some("load"), seed);
         let scenario = Scenario::read(name.as_ref(), None).unwrap();
         let outcome = run(&scenario, seed).unwrap();
@@ -28,7 +30,7 @@ fn calls_are_isolated_under_generated_load() {
 
 #[test]
 fn calls_complete_under_generated_strain() {
-    for seed in (4..30).step_by(5) {
+    for seed in sample(1, (4..30).step_by(5)) {
         let name = generated_name(Some("load"), seed);
         let outcome = run(&Scenario::read(name.as_ref(), None).unwrap(), seed).unwrap();
         assert!(outcome.passed(), "{name}: {:#?}", outcome.violations);
@@ -48,6 +50,7 @@ fn pair(handlers: fn() -> Handlers) -> (Simulation, Client, Client) {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn stream_of_small_messages_does_not_starve_a_large_response() {
     let (mut net, me, peer) = pair(|| {
         Handlers::new()

@@ -103,6 +103,7 @@ fn r31_lookup_waits_only_for_members_that_may_offer_the_service() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r20_catalog_is_incomplete_while_a_wrong_clock_hides_a_certificate() {
     let lifetime = Some(Duration::from_hours(2));
     let mut net = Simulation::with_ca(1, CaSetup { lifetime, ..CaSetup::default() });

@@ -135,6 +135,7 @@ async fn offer_to_all(
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn uplink_to_many_members_keeps_its_throughput() {
     const SIZE: usize = 64 * 1024;
 
@@ -177,17 +178,20 @@ fn overload_uplink(
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn narrow_uplink_to_many_members_keeps_its_throughput() {
     // Headers and probes take a tenth of so narrow an uplink.
     assert_graceful(&overload_uplink(12, 16 * 1024, 4, 240), 4 * 120 * 9 / 10);
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn small_uploads_to_many_members_keep_their_throughput() {
     assert_graceful(&overload_uplink(24, 8000, 8, 60), 8 * 30 * 9 / 10);
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn recipient_that_ignores_some_requests_does_not_get_others_shed() {
     const SIZE: usize = 64 * 1024;
 
@@ -238,6 +242,7 @@ fn packet_loss_is_not_taken_for_a_shared_bottleneck() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn members_on_narrow_links_shed_no_requests_to_others() {
     const SIZE: usize = 64 * 1024;
 
@@ -402,6 +407,7 @@ fn occasional_hanging_call_gets_no_requests_of_a_pool_shed() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn large_uploads_keep_their_throughput_after_the_recipient_has_run_out_of_memory() {
     const SIZE: usize = 1024 * 1024;
 
@@ -484,6 +490,7 @@ fn permits_return_when_callers_cancel_or_crash_during_a_download() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn uplink_to_many_members_keeps_some_throughput_without_a_limit() {
     let (mut net, members) =
         cluster(13, 10, || Handlers::new().on_request(|_, _| async { Ok("") }).concurrency(8192));

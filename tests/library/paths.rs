@@ -2,6 +2,7 @@
 
 use ifrit_driver::{Bytes, Client, Event, Handlers, MemberId};
 use ifrit_sim::app::{Capacity, Simulation};
+use ifrit_tests::sample;
 use std::{
     sync::{
         Arc,
@@ -166,7 +167,7 @@ fn counting_handlers(received: &Arc<AtomicU64>) -> Handlers {
 
 /// Asserts that a stream and uploads each carry `target` MB/s in the steady state.
 fn assert_carries(path: Path, target: f64) {
-    for work in [Work::Stream, Work::Uploads] {
+    for work in sample(1, [Work::Stream, Work::Uploads]) {
         let mut cluster = Cluster::start(path, 1);
         cluster.send(work, 0, 1);
         cluster.throughput(4);
@@ -178,11 +179,13 @@ fn assert_carries(path: Path, target: f64) {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn long_path_is_filled() {
     assert_carries(WIDE, 10.5);
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn lossy_path_is_filled() {
     assert_carries(Path { round_trip_ms: 20, loss: 0.01, ..WIDE }, 10.5);
 }
@@ -193,6 +196,7 @@ fn long_and_lossy_path_is_filled() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn large_uploads_fill_a_long_and_lossy_path() {
     let mut cluster = Cluster::start(Path { loss: 0.01, ..WIDE }, 1);
     let (from, to) = (cluster.members[0].clone(), cluster.members[1].id());
@@ -254,7 +258,7 @@ fn throughput_returns_after_each_outage() {
     cluster.send(Work::Stream, 0, 1);
     cluster.throughput(4);
 
-    for outage in (0..12).map(|step| MILLISECOND * (900 + 70 * step)) {
+    for outage in sample(2, (0..12).map(|step| MILLISECOND * (900 + 70 * step))) {
         cluster.net.set_loss(1.0);
         cluster.net.run_for(outage);
         cluster.net.set_loss(0.0);
@@ -267,7 +271,7 @@ fn throughput_returns_after_each_outage() {
 
 #[test]
 fn idle_link_is_filled_quickly_after_loss_or_an_outage() {
-    for outage in [Duration::ZERO, SECOND * 2] {
+    for outage in sample(1, [Duration::ZERO, SECOND * 2]) {
         let mut cluster = Cluster::start(Path { loss: 0.01, ..WIDE }, 1);
         cluster.net.set_loss(1.0);
         cluster.net.run_for(outage);
@@ -300,12 +304,13 @@ fn dropped_of_four_streams(path: Path) -> f64 {
 
 #[test]
 fn streams_overflow_a_short_queue_only_by_the_loss_budget() {
-    for round_trip_ms in [20, 50, 100] {
+    for round_trip_ms in sample(1, [20, 50, 100]) {
         assert!(dropped_of_four_streams(Path { round_trip_ms, queue_ms: 10, ..NARROW }) <= 6.0);
     }
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn streams_back_off_as_soon_as_a_longer_queue_overflows() {
     assert!(dropped_of_four_streams(Path { round_trip_ms: 50, queue_ms: 25, ..NARROW }) <= 1.0);
 }
@@ -338,13 +343,14 @@ fn assert_nobody_is_down(path: Path, work: Work, pairs: &[(usize, usize)]) {
 
 #[test]
 fn transfers_that_fill_a_deep_queue_get_nobody_reported_down() {
-    for work in [Work::Stream, Work::Uploads] {
+    for work in sample(1, [Work::Stream, Work::Uploads]) {
         assert_nobody_is_down(Path { mbit: 5.0, ..WIDE }, work, &[(0, 1), (0, 2), (0, 3)]);
     }
 }
 
 /// Each link's share of a round trip is a fraction of a packet.
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn many_transfers_fill_a_narrow_link() {
     for (mbit, peers) in [(0.256, 16), (0.512, 32)] {
         let mut cluster = Cluster::start(Path { mbit, queue_ms: 2000, ..WIDE }, peers);
@@ -359,6 +365,7 @@ fn many_transfers_fill_a_narrow_link() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn ten_transfers_keep_the_deep_queue_of_a_narrow_link_short() {
     for (work, is_outgoing) in [(Work::Stream, true), (Work::Stream, false), (Work::Messages, true)]
     {
@@ -398,6 +405,7 @@ fn large_messages_leave_streams_their_share() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn stream_window_keeps_deep_queues_within_the_patience() {
     assert_nobody_is_down(Path { mbit: 3.0, ..WIDE }, Work::Stream, &[(0, 1), (1, 0)]);
     assert_nobody_is_down(Path { mbit: 5.0, round_trip_ms: 800, ..WIDE }, Work::Stream, &[(0, 1)]);

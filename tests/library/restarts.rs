@@ -2,6 +2,7 @@
 
 use ifrit_core::RngSeed;
 use ifrit_driver::{Broadcast, Builder, Client, Handlers, error::ShutdownError};
+use ifrit_tests::sample;
 use std::{
     sync::{Arc, Mutex},
     time::Duration,
@@ -15,7 +16,7 @@ const RESPONSE_TIME: Duration = Duration::from_millis(1500);
 
 #[test]
 fn quick_restarts_neither_stall_requests_nor_lose_or_repeat_broadcasts() {
-    for seed in 0..6 {
+    for seed in sample(1, 0..6) {
         run_history(seed);
     }
 }

@@ -2,6 +2,7 @@
 
 use ifrit_driver::{Client, Handlers};
 use ifrit_sim::app::Simulation;
+use ifrit_tests::sample;
 use std::{
     sync::{
         Arc,
@@ -74,7 +75,7 @@ async fn stop_during_transfer(sender: &Client, peer: &Client, after: Duration) {
 
 #[test]
 fn stop_behind_a_full_congestion_window_closes_the_link() {
-    for seed in 0..3 {
+    for seed in sample(1, 0..3) {
         let mut net = Simulation::new(seed);
         net.set_delay(MILLISECOND * 20, MILLISECOND * 20);
         net.set_member_bandwidth(0, Some(500_000));

@@ -4,6 +4,7 @@ use futures_util::future::join_all;
 use ifrit_core::{VALUE_KEY_MAX, VALUES_MAX, params::ParamsChange};
 use ifrit_driver::{Client, MemberId, Problem, values::ValueChange};
 use ifrit_sim::app::{CaSetup, Simulation};
+use ifrit_tests::sample;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex},
@@ -124,9 +125,11 @@ fn run_indexers(size: usize, values_rate: Option<u32>) -> (Duration, bool) {
 }
 
 #[test]
-fn r29_indexers_among_50_keep_up_by_default() {
-    let (longest, is_reported) = run_indexers(50, None);
-    assert!(longest < SECOND && !is_reported, "{longest:?}");
+fn r29_indexers_keep_up_by_default() {
+    for size in sample(1, [5, 50]) {
+        let (longest, is_reported) = run_indexers(size, None);
+        assert!(longest < SECOND && !is_reported, "{size} members: {longest:?}");
+    }
 }
 
 #[test]
@@ -195,6 +198,7 @@ fn r26_longest_key_arrives_and_errors_say_what_is_too_large() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn newcomer_behind_a_narrow_link_downloads_each_set_about_once() {
     const MEMBERS: usize = 20;
     const BYTES: usize = 12_000;

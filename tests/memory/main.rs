@@ -38,6 +38,7 @@ fn memory_per_known_member_is_at_most_1200_bytes() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn memory_does_not_grow_with_the_faults_of_a_peer() {
     let _exclusive = ALLOCATOR.lock();
     let early = memory_after(5);

@@ -5,10 +5,11 @@ use ifrit_sim::{
     run,
     scenario::{Scenario, generated_name},
 };
+use ifrit_tests::sample;
 
 #[test]
 fn invariants_hold_in_generated_deployments() {
-    for seed in 0..24 {
+    for seed in sample(2, 0..24) {
         let name = generated_name(Some("deployments"), seed);
         let scenario = Scenario::read(name.as_ref(), None).unwrap();
         let outcome = run(&scenario, seed).unwrap();

@@ -6,6 +6,7 @@
 //! Byzantine. *distant* has no link to the victim, and its clock is 3 s ahead.
 
 use ifrit_sim::search::{Exclude, Search};
+use ifrit_tests::sample;
 use std::num::NonZero;
 
 /// The world and the moves are written as the genes of a plan.
@@ -45,7 +46,7 @@ fn no_sequence_of_moves_breaks_a_guarantee() {
     let depth = std::env::var("DEPTH").map_or(2, |depth| depth.parse().expect("DEPTH is 1 to 4"));
     let jobs = std::thread::available_parallelism().map_or(1, NonZero::get);
     let (mut plans, mut failed) = (vec![WORLD.to_owned()], Vec::new());
-    for time in &TIMES[..depth] {
+    for time in sample(1, &TIMES[..depth]) {
         let extend = |plan| MOVES.iter().map(move |genes| format!("{plan}.{genes}{time}"));
         plans = plans.iter().flat_map(extend).collect();
         let harmful: Vec<String> = std::thread::scope(|scope| {

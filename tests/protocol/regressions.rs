@@ -4,6 +4,7 @@
 use ifrit_sim::scenario::Scenario;
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn regression_scenarios_pass() {
     let files = ifrit_tests::files("tests/scenarios/regressions", "toml");
     assert!(!files.is_empty(), "no regression scenarios were found");

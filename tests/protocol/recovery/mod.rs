@@ -10,6 +10,7 @@ use ifrit_sim::{
     run, run_command,
     scenario::{Scenario, generated_name},
 };
+use ifrit_tests::sample;
 use std::ops::Range;
 
 fn assert_recovery(theme: &str, seeds: Range<u64>) {
@@ -18,7 +19,7 @@ fn assert_recovery(theme: &str, seeds: Range<u64>) {
 
 fn assert_holds(invariant: &str, theme: &str, seeds: Range<u64>) {
     let mut failed = Vec::new();
-    for seed in seeds {
+    for seed in sample(2, seeds) {
         let name = generated_name(Some(theme), seed);
         let scenario = Scenario::read(name.as_ref(), None).unwrap();
         let outcome = run(&scenario, seed).unwrap();
@@ -69,7 +70,7 @@ fn applications_recover() {
 
 #[test]
 fn clusters_with_a_ca_recover() {
-    let failures = Vec::from_iter((0..16).filter_map(|seed| with_ca::check(seed).err()));
+    let failures = Vec::from_iter(sample(2, 0..16).filter_map(|seed| with_ca::check(seed).err()));
     assert!(failures.is_empty(), "{failures:#?}");
 }
 
@@ -85,12 +86,13 @@ fn assert_identity(name: &str, seed: u64) {
 
 #[test]
 fn r18_identities_survive_random_histories() {
-    for seed in 0..10 {
+    for seed in sample(2, 0..10) {
         assert_identity(&generated_name(Some("identity"), seed), seed);
     }
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r18_identities_survive_known_incidents() {
     let mut files = ifrit_tests::scenarios();
     files.retain(|file| Scenario::read(file, None).unwrap().ca.is_some());

@@ -7,6 +7,7 @@ use ifrit_sim::{
     wire::{Bundle, hello, read_records},
     world::{AdversaryCtx, Interceptor, Message},
 };
+use ifrit_tests::sample;
 use std::time::Duration;
 
 /// Sends an accusation against `accused` from each (ring, member) in `accusers`, repeating at
@@ -29,7 +30,7 @@ fn accuse_repeatedly(
 
 #[test]
 fn r4_false_accusation_is_rebutted() {
-    for seed in 1..=5 {
+    for seed in sample(1, 1..=5) {
         let mut world = converged(20, 7, seed);
         let victim = 3;
         let attacker = world.along(2, victim, -1);
@@ -58,7 +59,7 @@ fn r4_false_accusation_is_rebutted() {
 
 #[test]
 fn r4_accusation_reaches_accused_via_third_party() {
-    for seed in 1..=5 {
+    for seed in sample(1, 1..=5) {
         let mut world = converged(20, 7, seed);
         let victim = 3;
         let attacker = world.along(2, victim, -1);
@@ -150,7 +151,7 @@ fn r2_accusation_on_disabled_ring_is_ignored() {
 
 #[test]
 fn r4_rebuttal_propagates_under_loss() {
-    for seed in 1..=3 {
+    for seed in sample(1, 1..=3) {
         let mut world = converged(20, 7, seed);
         world.net.conditions.loss_ppm = 200_000;
         let victim = 3;

@@ -8,6 +8,7 @@ use ifrit_sim::{
     wire::{self, Bundle, alarm},
     world::{AdversaryCtx, Interceptor, Message},
 };
+use ifrit_tests::sample;
 use std::{
     net::SocketAddr,
     ops::Range,
@@ -130,6 +131,7 @@ fn r15_audits_tolerate_pauses_and_loss() {
 
 /// Only member 12 can reach both groups.
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r17_groups_stay_live_through_a_single_bridge() {
     for (seed, rings, loss_ppm) in [(1, 35, 0), (2, 35, 10_000), (3, 11, 0)] {
         let mut world = World::converged(shipped(13, seed).rings(rings));
@@ -344,7 +346,7 @@ impl Interceptor for ProbeLog {
 
 #[test]
 fn r16_alarm_waits_for_one_cooldown_although_a_periodic_audit_intervenes() {
-    for seed in 1..=3 {
+    for seed in sample(1, 1..=3) {
         let mut world = World::converged(shipped(14, seed));
         let times = Arc::default();
         world.corrupt(0, Box::new(ProbeLog { target: world.id(1), times: Arc::clone(&times) }));
@@ -392,7 +394,7 @@ fn rely_on(world: &mut World, relay: usize, observer: usize, target: usize) {
 
 #[test]
 fn r17_relayed_member_stays_live_if_its_relay_fails_during_an_unrebutted_accusation() {
-    for seed in 1..=4 {
+    for seed in sample(1, 1..=4) {
         let mut world = World::converged(shipped(10, seed));
         let [relay, accomplice, target, observer] = [0, 1, 2, 5].map(|at| world.ring(7)[at]);
         rely_on(&mut world, relay, observer, target);
@@ -422,7 +424,7 @@ fn r17_relayed_member_stays_live_if_its_relay_fails_during_an_unrebutted_accusat
 
 #[test]
 fn r17_one_relay_cannot_keep_a_member_from_returning_through_the_others() {
-    for seed in 1..=8 {
+    for seed in sample(1, 1..=8) {
         let mut world = World::converged(shipped(10, seed));
         rely_on(&mut world, 9, 0, 1);
         world.pause(1, s(6));
@@ -438,7 +440,7 @@ fn r17_one_relay_cannot_keep_a_member_from_returning_through_the_others() {
 
 #[test]
 fn r17_member_returns_promptly_after_its_only_relay_has_drained_the_probe_budget() {
-    for seed in 1..=4 {
+    for seed in sample(1, 1..=4) {
         let mut world = World::converged(shipped(10, seed));
         rely_on(&mut world, 9, 0, 1);
         let strategy = adversary::strategy("stingy-relay").unwrap();

@@ -3,6 +3,7 @@
 use super::{converged, s, withheld::Silent};
 use ifrit_core::{Command, Mono, Notification, view::State};
 use ifrit_sim::{Setup, World, world::Observation};
+use ifrit_tests::sample;
 use std::time::Duration;
 
 /// Runs until all correct members see `gone` as Down, allowing the detection bound plus a margin
@@ -157,7 +158,7 @@ fn r1_dial_started_before_restart_does_not_cause_accusation() {
     // With many members and few rings, a member rarely dials its own monitors, so they must dial
     // it.
     let mut world = converged(40, 5, 1);
-    for turn in 0..20 {
+    for turn in sample(4, 0..20) {
         let gone = turn;
         world.crash(gone);
         await_detection(&mut world, &[gone]);

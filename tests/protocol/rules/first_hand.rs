@@ -256,11 +256,13 @@ fn third_host_observers() -> usize {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r11_advertised_third_host_gets_one_liveness_check_per_observer_and_interval() {
     println!("{} B/s without audits", reflected(third_host_observers(), false));
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r11_advertised_third_host_also_gets_one_audit_per_observer_and_cooldown() {
     println!("{} B/s with audits", reflected(third_host_observers(), true));
 }

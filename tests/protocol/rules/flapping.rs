@@ -6,6 +6,7 @@ use ifrit_sim::{
     World,
     world::{AdversaryCtx, Interceptor, Message},
 };
+use ifrit_tests::sample;
 
 /// Returns the maximum number of state changes of `subject` in any view.
 fn changes(world: &World, subject: usize, since: Mono) -> usize {
@@ -56,7 +57,7 @@ fn r14_lossy_member_goes_down_at_most_once() {
 
 #[test]
 fn r14_member_that_comes_and_goes_is_reported_each_time() {
-    for members in [3, 4, 5, 9, 24] {
+    for members in sample(2, [3, 4, 5, 9, 24]) {
         let mut world = converged(members, 23, members as u64);
         let start = world.now();
 

@@ -17,9 +17,11 @@ use ifrit_sim::{
         spawn_member,
     },
 };
+use ifrit_tests::sample;
 use std::{any::Any, collections::BTreeMap, net::SocketAddr, time::Duration};
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r9_hundred_members_join_through_one_seed() {
     let mut world = World::bootstrap(Setup::new(100, 1));
     world.run_for(s(1) / 5);
@@ -40,6 +42,7 @@ fn booted() -> World {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r9_bootstrap_load_is_spread_across_members() {
     let mut world = booted();
     // The cost of a join includes the links that are opened at their first ping (R1).
@@ -364,6 +367,7 @@ fn add_rediallers(world: &mut World) {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r9_contacts_that_keep_redialling_do_not_prevent_confirmation() {
     let mut world = World::converged(Setup { spec: ClusterSpec::default(), ..Setup::new(40, 1) });
     world.run_for(s(10));
@@ -502,7 +506,7 @@ impl Interceptor for Redirector {
 
 #[test]
 fn r9_known_contacts_count_even_if_named_in_redirect() {
-    for seed in 1..=3 {
+    for seed in sample(1, 1..=3) {
         let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(8, seed).rings(7) });
         let (attacker, newcomer, others) = (1, 8, [2, 3]);
         world.mark_byzantine(attacker);
@@ -535,7 +539,7 @@ fn assign_contacts(world: &mut World, member: usize, contacts: &[usize], others:
 
 #[test]
 fn r9_eclipsed_newcomer_is_unconfirmed_until_ca_adds_contacts() {
-    for seed in 1..=3 {
+    for seed in sample(1, 1..=3) {
         let mut world = World::converged(Setup { newcomers: 5, ..Setup::new(40, seed) });
         let (attackers, newcomer) = (40..44, 44);
 
@@ -725,7 +729,7 @@ fn r9_site_behind_a_narrow_uplink_sees_the_others_when_it_has_rejoined() {
 
 #[test]
 fn r9_member_with_dead_contacts_joins_via_inbound_links() {
-    for seed in 1..=3 {
+    for seed in sample(1, 1..=3) {
         let mut world = converged(8, 7, seed);
         let (member, only_seed) = (3, 5);
         world.run_for(s(10));
@@ -815,7 +819,7 @@ impl Interceptor for DropFrom {
 
 #[test]
 fn r9_newcomer_joins_via_learnt_members_if_seed_crashes() {
-    for seed in 1..=3 {
+    for seed in sample(1, 1..=3) {
         let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(8, seed).rings(7) });
         let (newcomer, only_seed) = (8, 5);
         world.corrupt(only_seed, Box::new(DropFrom(world.id(newcomer))));
@@ -925,7 +929,7 @@ impl Interceptor for Bursts {
 
 #[test]
 fn r9_announcement_bursts_delay_join_by_at_most_four_gossip_times() {
-    for seed in 1..6 {
+    for seed in sample(1, 1..6) {
         let members = 40;
         let newcomer = members;
         let mut world =

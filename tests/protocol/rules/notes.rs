@@ -10,6 +10,7 @@ use super::{
 };
 use ifrit_core::{ConfigError, Mono, Notification, PersistedState, records::Note, view::State};
 use ifrit_sim::{Setup, World, wire::Bundle, world::Observation};
+use ifrit_tests::sample;
 
 #[test]
 fn r19_restart_advances_epoch_and_needs_no_seed() {
@@ -104,7 +105,7 @@ fn equivocate(world: &mut World, attacker: usize) -> Note {
 #[test]
 fn r24_equivocation_resolves_to_lower_hash() {
     let mut reports = 0;
-    for seed in 1..=4 {
+    for seed in sample(1, 1..=4) {
         let mut world = converged(12, 7, seed);
         // The member sends no further notes, so only the tie-break can make the views converge.
         world.corrupt(3, Box::new(NeverRebuts));
@@ -149,7 +150,7 @@ fn assert_supersedes(world: &mut World, epoch: u64) {
 
 #[test]
 fn r19_foreign_note_is_superseded() {
-    for seed in 1..=4 {
+    for seed in sample(1, 1..=4) {
         let mut world = converged(12, 7, seed);
         let lower = equivocate(&mut world, 3);
         assert_supersedes(&mut world, lower.epoch());
@@ -158,7 +159,7 @@ fn r19_foreign_note_is_superseded() {
 
 #[test]
 fn r19_clone_with_same_epoch_is_superseded() {
-    for seed in 1..=2 {
+    for seed in sample(1, 1..=2) {
         let mut world = converged(8, 7, seed);
         let clone = world.note(3, 0, |fields| fields.tags = b"clone".to_vec());
         world.send_records_to_all(5, &[Bundle::of(world.id(3)).note(&clone)]);

@@ -7,6 +7,7 @@ use ifrit_sim::{
     wire::read_records,
     world::{AdversaryCtx, Interceptor, Message},
 };
+use ifrit_tests::sample;
 use std::time::Duration;
 
 /// Maximum time to converge after a partition heals.
@@ -36,7 +37,7 @@ fn even_split_of_twenty_members_heals() {
 
 fn assert_even_split_heals(sizes: &[usize]) {
     for &members in sizes {
-        for seed in 1..=4 {
+        for seed in sample(1, 1..=4) {
             let rings = if seed % 2 == 0 { 3 } else { 23 };
             let mut world = converged(members, rings, seed);
             let halves = [(0..members / 2).collect(), (members / 2..members).collect()];
@@ -88,7 +89,7 @@ fn short_partition_heals_within_5_s() {
 #[test]
 #[ignore = "slow; run by .ci/run"]
 fn r6_isolated_member_recovers_quickly_in_any_message_order() {
-    for seed in 6..22 {
+    for seed in sample(1, 6..22) {
         let mut world = converged(40, 23, seed);
         world.partition(&[vec![0]], false);
         world.run_for(s(15));
@@ -100,7 +101,7 @@ fn r6_isolated_member_recovers_quickly_in_any_message_order() {
 
 #[test]
 fn isolated_member_rejoins_after_heal() {
-    for seed in 1..=3 {
+    for seed in sample(1, 1..=3) {
         let mut world = converged(12, 7, seed);
         partition_and_heal(
             &mut world,

@@ -11,6 +11,7 @@ use ifrit_sim::{
     wire::{Bundle, read_records},
     world::{AdversaryCtx, Interceptor, Message},
 };
+use ifrit_tests::sample;
 
 /// Withholds the member's own notes, so that only notes injected by the test are sent.
 #[derive(Debug)]
@@ -276,7 +277,7 @@ fn skips_across(world: &World, accuser: usize, puppet: usize) -> Vec<Skip> {
 fn r4_old_parked_accusation_does_not_force_endless_notes() {
     let (accuser, puppet) = (0, 1);
     let mut placements = 0;
-    for seed in 1..=6 {
+    for seed in sample(1, 1..=6) {
         let mut world = converged(20, 35, seed);
 
         // The accusation to be parked skips two members that can also be accused directly. A later
@@ -410,6 +411,7 @@ impl Cascade {
 /// skippable, then a third, and then the victim. The observer has no reason to run a liveness check
 /// on the victim. It therefore depends on monitors in whose views the victim is skippable.
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r1_crash_is_detected_although_views_disagree_on_who_is_skippable() {
     let (members, expiring) = (30, 30);
     let mut world = World::converged(Setup { newcomers: 1, ..Setup::new(members, 1).rings(35) });
@@ -492,7 +494,7 @@ fn accuse_on_rings_of(
 /// survivors still detect the crash of the whole rack.
 fn attack_rack_then_crash_it(start: impl Fn(usize, u64) -> World) {
     let (attacker, survivors, rack) = (0, [1, 2], 3..10);
-    for seed in 1..=6 {
+    for seed in sample(1, 1..=6) {
         let mut world = start(rack.end, seed);
         world.run_for(s(20));
         let mute = adversary::strategy("mute-monitor").unwrap();
@@ -542,7 +544,7 @@ fn attack_rack_then_crash_it(start: impl Fn(usize, u64) -> World) {
 #[ignore = "slow; run by .ci/run"]
 fn r4_parked_accusations_do_not_prolong_rebuttals() {
     let (attackers, correct) = ([0, 1], 2..10);
-    for seed in 1..=3 {
+    for seed in sample(1, 1..=3) {
         let mut world = converged(correct.end, 35, seed);
         let total = |world: &World| correct.clone().map(|member| notes(world, member)).sum::<u64>();
 

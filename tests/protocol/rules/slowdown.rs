@@ -3,6 +3,7 @@
 use super::{converged, s};
 use ifrit_core::{Mono, Notification, internals::SLOWDOWN_MAX, view::State};
 use ifrit_sim::{World, adversary::strategy, world::Cpu};
+use ifrit_tests::sample;
 use std::{collections::BTreeSet, time::Duration};
 
 const MS: Duration = Duration::from_millis(1);
@@ -21,7 +22,7 @@ fn throttle(world: &mut World, members: &[usize]) {
 
 #[test]
 fn r25_throttled_survivors_report_a_crash_and_warn() {
-    for seed in 1..=5 {
+    for seed in sample(1, 1..=5) {
         let mut world = converged(3, 35, seed);
         for _ in 0..12 {
             throttle(&mut world, &[0, 1]);
@@ -75,6 +76,7 @@ fn r25_slow_member_rebuts_as_fast_as_any_other() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r25_crash_is_reported_while_a_flood_slows_every_monitor() {
     let (monitors, victim) = (0..4, 4);
     let mut world = converged(9, 35, 1);

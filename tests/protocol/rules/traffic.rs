@@ -7,8 +7,10 @@ use ifrit_sim::{
     World,
     wire::{Bundle, want},
 };
+use ifrit_tests::sample;
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r7_additional_accusations_spread_with_few_syncs() {
     let mut world = converged(200, 19, 1);
     let syncs =
@@ -63,7 +65,7 @@ fn r7_pushes_of_non_rebuttal_notes_are_limited() {
 
 #[test]
 fn r8_wiped_member_joins_despite_exhausted_reserves() {
-    for seed in 1..=4 {
+    for seed in sample(1, 1..=4) {
         join_without_reserves(seed);
     }
 }

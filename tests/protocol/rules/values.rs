@@ -15,6 +15,7 @@ use ifrit_sim::{
     wire::{self, read_values, read_values_wanted},
     world::{AdversaryCtx, Interceptor, Message, Observation},
 };
+use ifrit_tests::sample;
 use std::{collections::BTreeMap, time::Duration};
 
 /// Returns a cluster with the lowest value rate, so that a few changes exhaust a budget for long.
@@ -102,7 +103,7 @@ fn r30_newcomer_receives_all_values() {
 
 #[test]
 fn r28_removed_keys_do_not_reappear_after_partition() {
-    for seed in 1..=3 {
+    for seed in sample(1, 1..=3) {
         let mut world = converged(20, 7, seed);
         for node in [2, 15] {
             world.publish(node, "old", Some(b"1"));
@@ -470,7 +471,7 @@ impl Interceptor for Replayer {
 #[ignore = "slow; run by .ci/run"]
 fn r30_newcomer_receives_latest_values_despite_replay() {
     let mut slowest = Duration::ZERO;
-    for seed in 1..=6 {
+    for seed in sample(1, 1..=6) {
         let setup = Setup { newcomers: 1, ..Setup::new(40, seed).rings(9) };
         let mut world = World::converged(setup);
         let newcomer = world.id(40);
@@ -524,7 +525,7 @@ impl Interceptor for Forwarder {
 #[test]
 fn r28_forwarding_peers_cannot_withhold_or_modify_values() {
     let mut reports = 0;
-    for seed in 1..=3 {
+    for seed in sample(1, 1..=3) {
         let mut world = converged(30, 9, seed);
         for attacker in [4, 11] {
             world.corrupt(attacker, Box::new(Forwarder::Withholds));

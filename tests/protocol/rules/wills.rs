@@ -9,6 +9,7 @@ use ifrit_core::{
     view::State,
 };
 use ifrit_sim::World;
+use ifrit_tests::sample;
 use std::time::Duration;
 
 /// Number of linked peers that the supervisor notifies.
@@ -53,7 +54,7 @@ fn r21_crash_with_will_is_reported_immediately_with_cause() {
 
 #[test]
 fn r21_stolen_will_is_rebutted_immediately() {
-    for seed in 1..=4 {
+    for seed in sample(1, 1..=4) {
         let mut world = converged(30, 23, seed);
         world.run_for(s(5));
         let stolen = world.will(3, Cause::Exit(1));

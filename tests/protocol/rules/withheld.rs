@@ -167,6 +167,7 @@ impl Chain {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r4_victim_rebuts_if_peers_see_skipped_member_down_first() {
     let (members, crashed) = (70, 18);
     let mut world = converged(members, 23, 1);

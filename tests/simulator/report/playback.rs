@@ -10,6 +10,7 @@ use ifrit_sim::{
     },
     world::WorldSnapshot,
 };
+use ifrit_tests::sample;
 
 /// Returns the state that the grid shows, or `None` if it has no such view.
 pub(super) fn state_at(
@@ -47,10 +48,10 @@ impl Listener for Snapshots {
 
 #[test]
 fn grid_agrees_with_the_cores_in_every_second() {
-    let generated = (0..12).map(|seed| format!("generated:{seed}"));
+    let generated = sample(2, 0..12).map(|seed| format!("generated:{seed}"));
     let others = ["rolling-restart", "mass-reboot", "generated:recovery:1", "generated:identity:1"];
 
-    for name in generated.chain(others.map(String::from)) {
+    for name in generated.chain(sample(1, others).map(String::from)) {
         let scenario = Scenario::read(name.as_ref(), None).unwrap();
         let mut recorder = TraceRecorder::new(&scenario, 1).with_playback();
         let mut snapshots = Snapshots::default();

@@ -2,6 +2,7 @@
 
 use super::runs::{entries, outcome};
 use ifrit_sim::{CallErrorKind, CallStats, Outcome};
+use ifrit_tests::sample;
 
 const CUT: &str = "cut = { between = [{ ids = [0] }, { ids = [2] }] }";
 
@@ -109,7 +110,7 @@ fn convergence_is_not_confirmed_without_a_checked_view() {
 fn sharded_load_meets_a_crashed_owner_with_every_seed() {
     let load = "[[at]]\nt = '1s'\ndo = { load = { members = { ids = [0, 1, 2, 3, 4, 5, 6] }, for = '4s', interval = '400ms', timeout = '1s' } }";
     let crash = "[[at]]\nt = '1s'\ndo = { crash = { ids = [7] } }";
-    for seed in 0..6 {
+    for seed in sample(2, 0..6) {
         let outcome = super::runs::outcome(
             &format!("members = 8\nstack = 'client'\nuntil = '6s'\n{load}\n{crash}"),
             seed,
