@@ -214,7 +214,7 @@ fn truncated_state_file_is_ignored() {
     ca.issue(&world, "node");
     let mut first = world.agent("node", &[]).started();
     first.wait_for_live(&world, 1);
-    let epoch = first.epoch_of(&world, &first.id);
+    let epoch = first.epoch_of(&first.id);
     first.process.kill();
     let file = world.path("node").join("epoch");
     let good = fs::read(&file).unwrap();
@@ -224,7 +224,7 @@ fn truncated_state_file_is_ignored() {
     let [_, log] = restarted.process.output();
     assert!(log.contains("epoch") && log.contains("WARN"), "{log}");
     restarted.wait_for_live(&world, 1);
-    assert!(restarted.epoch_of(&world, &restarted.id) > epoch, "epochs must never be reused (R19)");
+    assert!(restarted.epoch_of(&restarted.id) > epoch, "epochs must never be reused (R19)");
 }
 
 #[test]

@@ -48,7 +48,7 @@ fn agents_join_send_crash_restart_and_leave() {
     assert_eq!(mode & 0o777, 0o600);
 
     let mut victim = agents.pop().unwrap();
-    let epoch = first_of(&agents).epoch_of(&world, &victim.id);
+    let epoch = first_of(&agents).epoch_of(&victim.id);
     let mut monitor =
         Process::start(&world, "monitor", &["monitor", "--json", "--dir", first_of(&agents).dir()]);
     wait_for_event(&monitor, "watching");
@@ -65,7 +65,7 @@ fn agents_join_send_crash_restart_and_leave() {
     for agent in &agents {
         agent.wait_for_state(&world, &restarted.id, "live");
     }
-    assert!(first_of(&agents).epoch_of(&world, &restarted.id) > epoch);
+    assert!(first_of(&agents).epoch_of(&restarted.id) > epoch);
     restarted.wait_for_live(&world, MEMBERS);
 
     leave_and_verify(restarted, &agents, &world);
@@ -117,7 +117,7 @@ fn leave_and_verify(mut agent: Agent, others: &[Agent], world: &World) {
 fn wait_for_left(agent: &Agent, world: &World, id: &str) {
     wait_with_context(
         "the member is reported as having left",
-        || matches!(agent.state_of(world, id).as_str(), "left" | "").then_some(()),
+        || matches!(agent.state_of(id).as_str(), "left" | "").then_some(()),
         || format!("{:#?}", agent.query(world, "explain", &[id])),
     );
 }
@@ -132,7 +132,7 @@ fn agent_keeps_identity_and_leaves_on_ctrl_c() {
     let mut b = world.agent("b", &["--seed-addr", &a.addr]).started();
     a.wait_for_live(&world, 2);
 
-    let epoch = a.epoch_of(&world, &b.id);
+    let epoch = a.epoch_of(&b.id);
     b.process.signal("-USR2");
     assert_eq!(b.process.wait(), Some(0));
     assert!(!b.dir.join("control.sock").exists());
@@ -142,7 +142,7 @@ fn agent_keeps_identity_and_leaves_on_ctrl_c() {
     // the new epoch proves that the two agents have reconnected.
     wait_with_context(
         "the peer sees the new epoch",
-        || (a.epoch_of(&world, &b.id) > epoch).then_some(()),
+        || (a.epoch_of(&b.id) > epoch).then_some(()),
         || format!("{:#?}", a.query(&world, "explain", &[&b.id])),
     );
     restarted.wait_for_live(&world, 2);

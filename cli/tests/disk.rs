@@ -88,7 +88,7 @@ fn agent_runs_and_restarts_on_full_disk() {
     // Kill the agent and restart it on a full disk once the clock has passed all reserved epochs.
     disk.fill();
     node.process.kill();
-    let used = a.epoch_of(&world, &node.id);
+    let used = a.epoch_of(&node.id);
     wait_with_context(
         "the clock has passed the ceiling",
         || (wall() > ceiling(&disk.0)).then_some(()),
@@ -99,7 +99,7 @@ fn agent_runs_and_restarts_on_full_disk() {
     wait_for_log(&restarted, "relying on the clock to prevent epoch reuse");
     a.wait_for_state(&world, &node.id, "live");
     restarted.wait_for_live(&world, 3);
-    let epoch = restarted.epoch_of(&world, &node.id);
+    let epoch = restarted.epoch_of(&node.id);
     assert!(epoch > used, "{epoch} after {used}");
     disk.free();
     wait_for_log(&restarted, "state saved after earlier failures");

@@ -98,7 +98,7 @@ fn r19_killed_agent_restarts_with_same_id_and_new_epoch() {
         warnings += warned.len();
         let lost = warned.iter().any(|warning| matches!(warning, Warning::Lost { .. }));
         assert!(!lost, "kill {n}: {warned:?}");
-        let used = others.iter().map(|other| other.epoch_of(&world, &id)).max().unwrap();
+        let used = others.iter().map(|other| other.epoch_of(&id)).max().unwrap();
         assert!(
             used < ceiling,
             "kill {n}: epoch {used} was used, but the next generation starts at {ceiling}"
@@ -112,7 +112,7 @@ fn r19_killed_agent_restarts_with_same_id_and_new_epoch() {
     for other in others {
         other.wait_for_state(&world, &id, "live");
     }
-    let last = restarted.epoch_of(&world, &id);
+    let last = restarted.epoch_of(&id);
     assert!(seen.last().is_some_and(|seen| *seen < last), "{last} after {seen:?}");
     let left: Vec<_> =
         fs::read_dir(&dir).unwrap().map(|entry| entry.unwrap().file_name()).collect();

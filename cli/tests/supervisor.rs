@@ -94,7 +94,7 @@ fn r21_supervisor_reports_cause_and_forwards_exit_code() {
     second.process.expect_failure(1, &["in use"]);
     agent.process.signal("-USR2");
     assert_eq!(agent.process.wait(), Some(0));
-    assert_eq!(a.state_of(&world, &agent.id), "live", "neither exit should publish a will");
+    assert_eq!(a.state_of(&agent.id), "live", "neither exit should publish a will");
 }
 
 #[test]

@@ -426,7 +426,7 @@ impl Site {
         })?;
 
         let all_see = |site: &Self, is_live: bool| {
-            let agrees = |agent: &Agent| (agent.state_of(&site.world, &id) == "live") == is_live;
+            let agrees = |agent: &Agent| (agent.state_of(&id) == "live") == is_live;
             site.agents
                 .iter()
                 .all(agrees)

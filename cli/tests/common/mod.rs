@@ -397,29 +397,33 @@ impl Agent {
         json_lines(&world.run(&all).stdout)
     }
 
+    /// Returns the rows of `ifrit members`, or none if the agent does not respond. This is polled,
+    /// and so starts no process.
+    fn members(&self) -> Vec<Value> {
+        let Ok(mut stream) = UnixStream::connect(self.dir.join("control.sock")) else {
+            return Vec::new();
+        };
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        http::send(&mut stream, "GET", "/v1/members?partial=true", &[], "");
+
+        let response = http::receive(stream).filter(|response| response.status == 200);
+        response.map(|response| serde_json::from_str(&response.body).unwrap()).unwrap_or_default()
+    }
+
     /// Returns a member's state in this agent's view, or an empty string if the member is unknown.
-    pub(crate) fn state_of(&self, world: &World, id: &str) -> String {
-        let members = self.query(world, "members", &[]);
-        let found = members.iter().find(|member| member["id"] == id);
+    pub(crate) fn state_of(&self, id: &str) -> String {
+        let found = self.members().into_iter().find(|member| member["id"] == id);
         found.map(|member| member["state"].as_str().unwrap().to_owned()).unwrap_or_default()
     }
 
-    pub(crate) fn epoch_of(&self, world: &World, id: &str) -> u64 {
-        let members = self.query(world, "members", &[]);
-        members
-            .iter()
-            .find(|member| member["id"] == id)
-            .map_or(0, |member| member["epoch"].as_u64().unwrap())
+    pub(crate) fn epoch_of(&self, id: &str) -> u64 {
+        let found = self.members().into_iter().find(|member| member["id"] == id);
+        found.map_or(0, |member| member["epoch"].as_u64().unwrap())
     }
 
     /// Waits until this agent sees `count` live members.
     pub(crate) fn wait_for_live(&self, world: &World, count: usize) {
-        let live = || {
-            self.query(world, "members", &[])
-                .iter()
-                .filter(|member| member["state"] == "live")
-                .count()
-        };
+        let live = || self.members().iter().filter(|member| member["state"] == "live").count();
         wait_with_context(
             &format!("{} sees {count} live members", self.id),
             || (live() == count).then_some(()),
@@ -437,7 +441,7 @@ impl Agent {
     pub(crate) fn wait_for_state(&self, world: &World, id: &str, state: &str) {
         wait_with_context(
             &format!("{} sees {id} {state}", self.id),
-            || (self.state_of(world, id) == state).then_some(()),
+            || (self.state_of(id) == state).then_some(()),
             || format!("{:#?}", self.query(world, "explain", &[id])),
         );
     }

@@ -16,7 +16,7 @@ fn agent_restarted_alone_has_no_live_peers() {
     site.agents[0].wait_for_log("seeds-unreachable");
     site.agents[0].wait_for_live(&site.world, 1);
     for agent in 1..4 {
-        assert_eq!(site.agents[0].state_of(&site.world, &site.agents[agent].id), "remembered");
+        assert_eq!(site.agents[0].state_of(&site.agents[agent].id), "remembered");
     }
     for agent in 1..4 {
         site.start(agent, agent, &[]);

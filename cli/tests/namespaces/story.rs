@@ -122,7 +122,7 @@ impl Story {
             let [accuser, accused] =
                 [monitor, monitored].map(|host| story.site.agents[host].id.clone());
             // Earlier accusations have lower epochs.
-            let epoch = story.site.agents[monitored].epoch_of(&story.site.world, &accused);
+            let epoch = story.site.agents[monitored].epoch_of(&accused);
             let of_epoch = |event: &Value| event["epoch"].as_u64();
             for witness in (0..HOSTS).filter(|host| ![monitor, monitored].contains(host)) {
                 story.site.wait_for_event("the accusation is seen", |by, event| {
@@ -240,8 +240,7 @@ impl Story {
     fn restart(&mut self, host: usize) {
         let id = self.site.agents[host].id.clone();
         let others = || (0..HOSTS).filter(|other| *other != host);
-        let epoch =
-            |story: &Self, by: usize| story.site.agents[by].epoch_of(&story.site.world, &id);
+        let epoch = |story: &Self, by: usize| story.site.agents[by].epoch_of(&id);
         let before = others().map(|by| epoch(self, by)).max();
         self.site.stop(host);
         self.site.agents[host] = self.start(host, &[]);
