@@ -33,8 +33,17 @@ fn layers_depend_only_on_lower_layers() {
         // The core uses no clock, socket, OS randomness or higher layer.
         (
             "ifrit-core",
-            &["getrandom", "rand", "tokio", "smol", "rustls", "quinn-proto", "ring", "ifrit-node"]
-                [..],
+            &[
+                "getrandom",
+                "rand",
+                "tokio",
+                "smol",
+                "rustls",
+                "quinn-proto",
+                "aws-lc-rs",
+                "ring",
+                "ifrit-node",
+            ][..],
         ),
         // The node performs no I/O.
         (

@@ -165,7 +165,13 @@ fn open_cluster_keeps_its_member_and_its_secret_admits_another() {
     for release in Release::recent() {
         let secret = read(release.dir.join("open-secret.pem"));
         let dir = release.copy("open-member");
-        let store = Store::open(dir.path()).expect("directory opens");
+        let mut store = Store::open(dir.path()).expect("directory opens");
+
+        // A join would replace an unreadable certificate.
+        assert!(store.identity().expect("identity is readable").is_some());
+        let saved = store.load();
+        assert_eq!(saved.warnings, []);
+        assert!(saved.stored.epoch_ceiling > release.written.as_unix_millis() - 60_000);
 
         let member = join_open_cluster_in(secret.as_bytes(), &store).expect("member returns");
         assert_eq!(member.id().to_string(), release.json("release.json")["open_member"]);

@@ -67,6 +67,8 @@ pub struct NodeConfig {
 impl NodeConfig {
     /// Returns the default configuration for `identity`: a random seed, and no addresses, seeds, CA
     /// or stored state.
+    ///
+    /// Call this before your event loop runs, because the first [`random`] bytes can be slow.
     pub fn new(identity: Identity) -> Self {
         Self {
             identity,
