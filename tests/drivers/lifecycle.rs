@@ -8,7 +8,7 @@ use futures_util::{
 use ifrit_core::{Refused, view::View};
 use ifrit_driver::{
     Client,
-    error::{ClientError, StartError, Stopped},
+    error::{BroadcastError, ClientError, StartError, Stopped},
     internals::CALLS_MAX,
 };
 use ifrit_node::{
@@ -60,6 +60,7 @@ pub(crate) async fn calls_after_stop_fail<D: Driver>() {
     assert_eq!(member.stop().await, Err(Stopped.into()));
     assert!(member.set_tags([("role", "new")]).await.is_err());
     assert_eq!(member.request(target, "hello").await, Err(CallError::Stopped));
+    assert_eq!(member.broadcast("hello").await, Err(BroadcastError::Stopped));
 }
 
 pub(crate) async fn pending_calls_complete_on_stop<D: Driver>() {

@@ -34,13 +34,12 @@ mod values;
 /// so that the variants of a scenario that waits for a timer wait at the same time.
 ///
 /// Two variants run by default, which together cover both drivers and both modes. The other two are
-/// marked as slow. An attribute before a scenario applies to all variants, and one after it to the
-/// default variant on smol.
+/// marked as slow. An attribute before a scenario applies to all variants.
 macro_rules! on_both_drivers {
-    ($($(#$all:tt)* $module:ident :: $scenario:ident $(#$smol:tt)?),* $(,)?) => {$(
+    ($($(#$all:tt)* $module:ident :: $scenario:ident),* $(,)?) => {$(
         mod $scenario {
             on_both_drivers!(@test tokio_driver, OnTokio, Dedicated, $(#$all)* $module::$scenario);
-            on_both_drivers!(@test smol_single_runtime, OnSmol, SingleRuntime, $(#$all)* $(#$smol)? $module::$scenario);
+            on_both_drivers!(@test smol_single_runtime, OnSmol, SingleRuntime, $(#$all)* $module::$scenario);
             on_both_drivers!(@slow smol_driver, OnSmol, Dedicated, $(#$all)* $module::$scenario);
             on_both_drivers!(@slow tokio_single_runtime, OnTokio, SingleRuntime, $(#$all)* $module::$scenario);
         }
@@ -65,7 +64,8 @@ macro_rules! on_both_drivers {
 on_both_drivers![
     broadcast::broadcast_is_delivered_once_in_author_order,
     broadcast::late_joiner_can_ask_for_history,
-    broadcast::broadcast_backpressure_loses_no_messages #[ignore = "slow; run by .ci/run"],
+    #[ignore = "slow; run by .ci/run"]
+    broadcast::broadcast_backpressure_loses_no_messages,
     broadcast::broadcast_handler_runs_sequentially_despite_panics,
     completion::broadcast_followed_by_leave_or_stop_is_delivered,
     completion::leave_waits_for_running_handlers,
@@ -73,7 +73,8 @@ on_both_drivers![
     completion::unfinished_work_omits_messages_that_were_handled,
     completion::handler_that_leaves_runs_to_its_end_and_responds,
     completion::stop_reports_work_that_was_cut_off,
-    completion::large_responses_are_never_dropped #[ignore = "slow; run by .ci/run"],
+    #[ignore = "slow; run by .ci/run"]
+    completion::large_responses_are_never_dropped,
     completion::cancellation_drops_handler_and_frees_quota,
     completion::stream_is_complete_only_if_its_handler_finishes_it,
     completion::clean_restart_does_not_redeliver_broadcasts,
@@ -92,7 +93,8 @@ on_both_drivers![
     components::restart_tries_previous_port_and_is_visible,
     components::host_name_is_resolved_and_advertised,
     components::own_tags_are_read_back_and_changed_singly,
-    messages::ten_thousand_messages_arrive_in_order #[ignore = "slow; run by .ci/run"],
+    #[ignore = "slow; run by .ci/run"]
+    messages::ten_thousand_messages_arrive_in_order,
     messages::message_reaches_every_member_neighbour_or_not,
     messages::slow_message_handler_blocks_sender_but_not_requests,
     messages::undeliverable_message_is_an_error,
@@ -131,7 +133,8 @@ on_both_drivers![
     membership::request_handler_panic_is_isolated,
     membership::requests_to_a_busy_member_wait_and_it_stays_live,
     membership::request_by_address_returns_responder_id,
-    membership::ten_thousand_concurrent_requests_succeed #[ignore = "slow; run by .ci/run"],
+    #[ignore = "slow; run by .ci/run"]
+    membership::ten_thousand_concurrent_requests_succeed,
     membership::dropped_requests_are_all_cancelled,
     membership::request_without_handler_fails,
     membership::crashed_member_is_marked_down_everywhere,
@@ -146,7 +149,8 @@ on_both_drivers![
     streams::dropped_stream_resets_with_dropped_code,
     streams::stream_handler_panic_is_reported_and_isolated,
     streams::stream_without_handler_is_reset,
-    streams::thousands_of_concurrent_streams_work #[ignore = "slow; run by .ci/run"],
+    #[ignore = "slow; run by .ci/run"]
+    streams::thousands_of_concurrent_streams_work,
     streams::cancelled_send_is_all_or_nothing,
     streams::cancelled_finish_still_completes,
     streams::cancelled_recv_loses_no_messages,
@@ -155,12 +159,14 @@ on_both_drivers![
     streams::close_mid_message_is_reported_as_truncation,
     #[cfg(debug_assertions)]
     streams::oversized_length_prefix_ends_stream_immediately,
-    streams::stuck_stream_handlers_are_bounded #[ignore = "slow; run by .ci/run"],
+    #[ignore = "slow; run by .ci/run"]
+    streams::stuck_stream_handlers_are_bounded,
     streams::open_stream_to_unknown_or_down_member_fails_fast,
     streams::streams_end_when_either_member_stops,
     streams::stream_does_not_keep_member_running,
     connections::messages_pass_through_stream_and_sink,
-    connections::bytes_arrive_in_order_until_either_side_closes #[ignore = "slow; run by .ci/run"],
+    #[ignore = "slow; run by .ci/run"]
+    connections::bytes_arrive_in_order_until_either_side_closes,
     connections::message_and_byte_reads_can_be_interleaved,
     connections::reset_during_write_reports_code,
     connections::unread_connection_does_not_delay_others,

@@ -317,7 +317,7 @@ fn newcomers_get_no_broadcast_from_before_their_start() {
 #[test]
 #[ignore = "slow; run by .ci/run"]
 fn restarted_member_waits_for_the_neighbour_that_can_fill_its_gap() {
-    for seed in sample(1, 1..=6) {
+    for seed in 1..=6 {
         let (mut net, mut members) = joined(seed, 6);
         net.run_for(Duration::from_secs(3));
         net.run(members[1].stop()).expect("nothing is unfinished");

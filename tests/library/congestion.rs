@@ -67,7 +67,7 @@ fn site_reports_congestion_after_each_outage_and_then_settles() {
     net.run_for(SECOND * 20);
     net.add_site(&site, Some(Capacity { rate: 50_000, queue: SECOND * 2 }), None);
 
-    for _ in 0..2 {
+    for _ in sample(1, 0..2) {
         net.cut(&site);
         net.run_for(SECOND * 20);
         net.heal();

@@ -10,7 +10,7 @@ use ifrit_driver::{
 };
 use ifrit_node::Node;
 use ifrit_sim::app::Simulation;
-use ifrit_tests::{repeatable, sample};
+use ifrit_tests::repeatable;
 use proptest::prelude::*;
 use std::{collections::BTreeMap, future::pending, net::SocketAddr, time::Duration};
 use tokio::time::{Instant, timeout};
@@ -309,7 +309,7 @@ fn values_of_an_earlier_generation_are_never_shown_again() {
 #[test]
 #[ignore = "slow; run by .ci/run"]
 fn newcomers_are_not_complete_by_agreeing_with_each_other() {
-    for seed in sample(1, 0..2) {
+    for seed in 0..2 {
         let mut net = crate::simulation(seed);
         for member in joined(&mut net, 5) {
             net.run(member.values().set("port", "8080")).expect("value fits");

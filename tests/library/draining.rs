@@ -168,7 +168,8 @@ fn claimed_keys(member: &Client) -> usize {
 
 #[test]
 fn r38_lossy_host_claims_no_keys_until_the_loss_ends_or_its_peers_have_crashed() {
-    for (seed, count) in sample(1, (1..=8).zip([3, 5].into_iter().cycle())) {
+    for (seed, count) in sample(2, [(1, 3), (5, 3), (2, 5), (3, 3), (4, 5), (6, 5), (7, 3), (8, 5)])
+    {
         let (mut net, members) = cluster(seed, count);
         let share = claimed_keys(&members[0]);
 
@@ -263,6 +264,7 @@ fn r38_loss_everywhere_drains_a_tenth() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r38_pauses_partitions_and_a_full_link_drain_nobody() {
     let (mut net, members) = cluster(1, 8);
     let run = |net: &mut Simulation, seconds| {

@@ -98,6 +98,7 @@ fn assert_graceful(results: &[Result<Bytes, CallError>], capacity: usize) {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn overloaded_link_keeps_its_throughput() {
     const SIZE: usize = 32 * 1024;
 
@@ -185,7 +186,6 @@ fn narrow_uplink_to_many_members_keeps_its_throughput() {
 }
 
 #[test]
-#[ignore = "slow; run by .ci/run"]
 fn small_uploads_to_many_members_keep_their_throughput() {
     assert_graceful(&overload_uplink(24, 8000, 8, 60), 8 * 30 * 9 / 10);
 }
@@ -290,6 +290,7 @@ fn overloaded_handler_keeps_its_throughput_and_recovers() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn slight_overload_times_nothing_out() {
     let (mut net, members) = cluster(2, 20, slow_handler);
     let results = net.run(join_all((0..80 * 22).map(async |number| {

@@ -167,7 +167,7 @@ fn counting_handlers(received: &Arc<AtomicU64>) -> Handlers {
 
 /// Asserts that a stream and uploads each carry `target` MB/s in the steady state.
 fn assert_carries(path: Path, target: f64) {
-    for work in sample(1, [Work::Stream, Work::Uploads]) {
+    for work in sample(1, [Work::Uploads, Work::Stream]) {
         let mut cluster = Cluster::start(path, 1);
         cluster.send(work, 0, 1);
         cluster.throughput(4);
@@ -223,6 +223,7 @@ fn assert_uses(path: Path, percent: f64, change: impl FnOnce(&mut Simulation)) {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn random_loss_is_not_congestion() {
     assert_uses(Path { loss: 0.05, ..WIDE }, 80.0, |_| {});
     assert_uses(Path { loss: 0.2, ..WIDE }, 1.0, |_| {});
@@ -271,7 +272,7 @@ fn throughput_returns_after_each_outage() {
 
 #[test]
 fn idle_link_is_filled_quickly_after_loss_or_an_outage() {
-    for outage in sample(1, [Duration::ZERO, SECOND * 2]) {
+    for outage in sample(1, [SECOND * 2, Duration::ZERO]) {
         let mut cluster = Cluster::start(Path { loss: 0.01, ..WIDE }, 1);
         cluster.net.set_loss(1.0);
         cluster.net.run_for(outage);
@@ -316,6 +317,7 @@ fn streams_back_off_as_soon_as_a_longer_queue_overflows() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn stream_on_a_lossy_path_does_not_delay_small_requests() {
     let mut cluster = Cluster::start(Path { queue_ms: 200, loss: 0.01, ..WIDE }, 1);
     cluster.send(Work::Stream, 0, 1);
@@ -342,8 +344,9 @@ fn assert_nobody_is_down(path: Path, work: Work, pairs: &[(usize, usize)]) {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn transfers_that_fill_a_deep_queue_get_nobody_reported_down() {
-    for work in sample(1, [Work::Stream, Work::Uploads]) {
+    for work in [Work::Stream, Work::Uploads] {
         assert_nobody_is_down(Path { mbit: 5.0, ..WIDE }, work, &[(0, 1), (0, 2), (0, 3)]);
     }
 }

@@ -2,6 +2,7 @@
 
 use ifrit_core::RngSeed;
 use ifrit_driver::{Broadcast, Builder, Client, Handlers, error::ShutdownError};
+use ifrit_sim::app::{CaSetup, Simulation};
 use ifrit_tests::sample;
 use std::{
     sync::{Arc, Mutex},
@@ -100,4 +101,13 @@ fn spawn_load(sender: &Client, receiver: &Client) {
             sleep(Duration::from_millis(20)).await;
         }
     });
+}
+
+#[test]
+fn member_keeps_its_identity_through_a_power_failure() {
+    let mut net = Simulation::with_ca(1, CaSetup::default());
+    let before = net.start(1, |builder| builder.start()).remove(0);
+
+    net.lose_power(0);
+    assert_eq!(net.restart(0).id(), before.id());
 }

@@ -9,7 +9,7 @@ use ifrit_tests::sample;
 
 #[test]
 fn invariants_hold_in_generated_deployments() {
-    for seed in sample(2, 0..24) {
+    for seed in sample(1, 0..24) {
         let name = generated_name(Some("deployments"), seed);
         let scenario = Scenario::read(name.as_ref(), None).unwrap();
         let outcome = run(&scenario, seed).unwrap();

@@ -43,10 +43,13 @@ const TIMES: [&str; 4] = ["00", "60", "70", "80"];
 
 #[test]
 fn no_sequence_of_moves_breaks_a_guarantee() {
-    let depth = std::env::var("DEPTH").map_or(2, |depth| depth.parse().expect("DEPTH is 1 to 4"));
+    let depth = match std::env::var("DEPTH") {
+        Ok(depth) => depth.parse().expect("DEPTH is 1 to 4"),
+        Err(_) => sample(1, 1..=2).count(),
+    };
     let jobs = std::thread::available_parallelism().map_or(1, NonZero::get);
     let (mut plans, mut failed) = (vec![WORLD.to_owned()], Vec::new());
-    for time in sample(1, &TIMES[..depth]) {
+    for time in &TIMES[..depth] {
         let extend = |plan| MOVES.iter().map(move |genes| format!("{plan}.{genes}{time}"));
         plans = plans.iter().flat_map(extend).collect();
         let harmful: Vec<String> = std::thread::scope(|scope| {
@@ -101,4 +104,11 @@ fn r25_timeout_of_a_dial_falls_with_the_slowdown() {
 #[test]
 fn r1_delayed_dial_does_not_extend_the_detection_bound() {
     assert_harmless("622904100.d500000002.c010000000.k000000000");
+}
+
+#[test]
+fn short_search_finds_no_attack() {
+    let mut search = Search::new(1, Exclude::default());
+    assert_eq!((0..10).find_map(|_| search.step()), None);
+    assert!(search.runs() >= 10);
 }

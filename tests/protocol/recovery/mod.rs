@@ -19,7 +19,7 @@ fn assert_recovery(theme: &str, seeds: Range<u64>) {
 
 fn assert_holds(invariant: &str, theme: &str, seeds: Range<u64>) {
     let mut failed = Vec::new();
-    for seed in sample(2, seeds) {
+    for seed in sample(1, seeds) {
         let name = generated_name(Some(theme), seed);
         let scenario = Scenario::read(name.as_ref(), None).unwrap();
         let outcome = run(&scenario, seed).unwrap();
@@ -86,7 +86,7 @@ fn assert_identity(name: &str, seed: u64) {
 
 #[test]
 fn r18_identities_survive_random_histories() {
-    for seed in sample(2, 0..10) {
+    for seed in sample(1, 0..10) {
         assert_identity(&generated_name(Some("identity"), seed), seed);
     }
 }

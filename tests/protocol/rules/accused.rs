@@ -165,6 +165,7 @@ fn r4_rebuttal_propagates_under_loss() {
 /// R4: the tolerated number of attackers continuously accuse their successors on every ring. They
 /// trigger only a few rebuttals, and none once their rings are disabled.
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r4_rebuttals_forced_by_tolerated_attackers_are_bounded() {
     const MEMBERS: usize = 24;
     let (t, k) = (3, 7);

@@ -80,6 +80,7 @@ fn r23_mass_join_or_crash_does_not_throttle_correct_members() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r1_five_simultaneous_crashes_are_detected() {
     let mut world = converged(100, 23, 4);
     let gone = [10, 20, 30, 40, 50];

@@ -66,6 +66,7 @@ fn r8_syncs_are_deferred_while_records_arrive() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r9_successors_in_partial_view_are_not_dialled() {
     let world = booted();
     let links: usize = (0..100).map(|node| world.linked(node).len()).sum();
@@ -998,6 +999,7 @@ fn r9_newcomer_does_not_push_old_departures() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r9_newcomer_does_not_download_the_accusations_from_each_contact() {
     let accusations = join_among_dead(World::crash).accusations_received;
     assert!(accusations.accepted >= 30, "{accusations:?}");

@@ -89,7 +89,7 @@ fn short_partition_heals_within_5_s() {
 #[test]
 #[ignore = "slow; run by .ci/run"]
 fn r6_isolated_member_recovers_quickly_in_any_message_order() {
-    for seed in sample(1, 6..22) {
+    for seed in 6..22 {
         let mut world = converged(40, 23, seed);
         world.partition(&[vec![0]], false);
         world.run_for(s(15));
@@ -113,6 +113,7 @@ fn isolated_member_rejoins_after_heal() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r6_isolated_member_readmits_many_peers_quickly() {
     let mut world = converged(60, 23, 4);
     partition_and_heal(&mut world, &[vec![5], (0..60).filter(|node| *node != 5).collect()], s(40));

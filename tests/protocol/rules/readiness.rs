@@ -167,7 +167,7 @@ fn removals_around_expiry(is_accuser_expiring: bool, is_victim_ahead: bool, seed
 
 #[test]
 fn r20_expiry_at_max_clock_skew_removes_no_correct_member() {
-    for seed in sample(1, 0..8) {
+    for seed in sample(4, 0..8) {
         // The two lowest bits of the seed cover all four cases.
         let is_accuser_expiring = (seed & 1) == 0;
         let is_victim_ahead = (seed & 2) == 0;

@@ -544,7 +544,7 @@ fn attack_rack_then_crash_it(start: impl Fn(usize, u64) -> World) {
 #[ignore = "slow; run by .ci/run"]
 fn r4_parked_accusations_do_not_prolong_rebuttals() {
     let (attackers, correct) = ([0, 1], 2..10);
-    for seed in sample(1, 1..=3) {
+    for seed in 1..=3 {
         let mut world = converged(correct.end, 35, seed);
         let total = |world: &World| correct.clone().map(|member| notes(world, member)).sum::<u64>();
 

@@ -471,7 +471,7 @@ impl Interceptor for Replayer {
 #[ignore = "slow; run by .ci/run"]
 fn r30_newcomer_receives_latest_values_despite_replay() {
     let mut slowest = Duration::ZERO;
-    for seed in sample(1, 1..=6) {
+    for seed in 1..=6 {
         let setup = Setup { newcomers: 1, ..Setup::new(40, seed).rings(9) };
         let mut world = World::converged(setup);
         let newcomer = world.id(40);

@@ -52,6 +52,7 @@ impl Interceptor for Withholder {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r7_restart_propagates_despite_withholding_announcers() {
     let (members, attackers, restarted) = (100, 92..100, 50);
     let mut world = World::converged(Setup::new(members, 1));

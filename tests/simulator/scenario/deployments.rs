@@ -67,6 +67,16 @@ fn member_joins_only_once_an_earlier_fault_of_its_host_has_ended() {
 }
 
 #[test]
+fn shared_cores_slow_down_a_start() {
+    let converged_at = |keys| {
+        let outcome =
+            outcome(&format!("members = 8\nuntil = '10s'\nstart = 'bootstrap'\n{keys}"), 1);
+        outcome.converged_at_s.expect("the views converge")
+    };
+    assert!(converged_at("cpu.cores = 1") > converged_at(""));
+}
+
+#[test]
 fn limit_affects_only_its_member_and_ends_each_time() {
     for (limit, excuse) in [
         ("cpu = { members = { ids = [3] }, share = 0.00001, for = '15s' }", Excuse::Overload),

@@ -275,6 +275,7 @@ fn requests_beyond_stream_credit_are_queued() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn requests_beyond_a_share_of_the_memory_wait_at_their_sender() {
     // One sender can hold a third of the budget at either end, so it takes several to exceed a
     // topic's half.

@@ -63,7 +63,17 @@ fn assert_consistent(world: &mut World, phase: &str) {
 
 #[test]
 fn counters_are_consistent_after_chaos() {
-    for round in 0..30 {
+    assert_consistent_after_chaos(0..3);
+}
+
+#[test]
+#[ignore = "slow; run by .ci/run"]
+fn counters_are_consistent_after_more_chaos() {
+    assert_consistent_after_chaos(3..30);
+}
+
+fn assert_consistent_after_chaos(rounds: std::ops::Range<u8>) {
+    for round in rounds {
         let mut rng = RngSeed([round; 32]).rng();
         let mut world = World::new(MEMBERS);
         world.loss = [0, 10, 30][usize::from(round % 3)];

@@ -132,6 +132,7 @@ fn window_follows_the_rate_down_and_up_again() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn idle_streams_with_large_windows_leave_credit_for_others() {
     let mut world = long_path();
     for _ in 0..16 {
