@@ -237,6 +237,7 @@ fn r18_restored_ca_renews_later_members_and_readmits_nobody() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r18_lost_revocation_is_repeated() {
     let (mut site, _member) = Site::new(Ca::init);
     site.ca.stop();

@@ -71,7 +71,7 @@ fn stray_signals_are_ignored_by_agent_and_supervisor() {
 fn tools_reach_agent_and_ca_in_long_paths() {
     let (world, long) = (World::new(), "d".repeat(200));
     let ca = Ca::init(&world, &format!("{long}-ca")).serve(&world);
-    ca.admit(&world, &long, &[]).wait_for_live(&world, 1);
+    assert_eq!(ca.admit(&world, &long, &[]).query(&world, "members", &[]).len(), 1);
 }
 
 #[test]

@@ -211,6 +211,7 @@ fn r18_agents_renew_their_certificates() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn revoked_member_is_not_listed_again_after_a_restart() {
     let world = World::new();
     let ca = Ca::init(&world, "ca").serve(&world);

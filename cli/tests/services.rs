@@ -361,6 +361,7 @@ fn consul_queries_block_until_their_service_changes() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn blocking_queries_do_not_lock_other_clients_out() {
     raise_file_limit();
     let site = Site::new(1);
@@ -474,6 +475,7 @@ fn newcomer_never_lists_only_some_instances() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn cut_off_agent_keeps_the_last_passing_instances_until_its_peers_return() {
     let site = Site::new(3);
     let signal = |signal| site.backends.iter().for_each(|(_, agent)| agent.process.signal(signal));

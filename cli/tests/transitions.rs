@@ -287,6 +287,7 @@ fn readyz_fails_until_lookups_work() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn restarted_agent_stops_waiting_for_a_provider_that_does_not_return() {
     let mut site = Site::new(1);
     let peer = site.ca.admit(&site.world, "peer", &[]);
@@ -323,6 +324,7 @@ fn sigterm_during_a_restart_withdraws_instances_and_leaves() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn dead_host_stays_a_prometheus_target_when_the_reader_restarts() {
     let mut site = Site::new(3);
     let id = site.backends[0].1.id.clone();

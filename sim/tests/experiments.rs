@@ -8,6 +8,7 @@ use std::{
 };
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn sweep_reads_its_files_once_and_writes_each_row_at_once() {
     let dir = crash_scenario("x", "[fault_trace]\nfile = 'x.csv'");
     fs::write(dir.path().join("x.csv"), "time,member,event\n2,2,crash").unwrap();

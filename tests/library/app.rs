@@ -11,7 +11,6 @@ use ifrit_driver::{
     identity::Grant,
 };
 use ifrit_sim::app::{Simulation, Virtual};
-use ifrit_tests::sample;
 use std::{
     future::pending,
     sync::{
@@ -351,8 +350,9 @@ fn bulky_name_does_not_displace_a_quiet_one() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn distant_receiver_keeps_up_with_the_fastest_sender() {
-    for one_way in sample(1, [100, 300].map(Duration::from_millis)) {
+    for one_way in [100, 300].map(Duration::from_millis) {
         let (mut net, members) = joined(1, 2);
         net.set_delay(one_way, one_way);
         let (mut broadcasts, mut received) = (members[1].broadcasts(), 0);

@@ -8,7 +8,6 @@ use ifrit_sim::{
     Setup, World,
     app::{Capacity, Simulation},
 };
-use ifrit_tests::sample;
 use std::{
     collections::BTreeMap,
     sync::{
@@ -178,9 +177,10 @@ fn broadcasts_that_expire_during_a_partition_are_reported_as_missed() {
 /// The bulk is twice what the last member's link can carry. With many topics, all seven neighbours
 /// send at once.
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn bulk_of_one_author_does_not_hold_up_another() {
     for (topics, rate, queue) in
-        sample(1, [(1, 250_000, SECOND / 10), (8, 250_000, SECOND * 2), (32, 64_000, SECOND * 2)])
+        [(1, 250_000, SECOND / 10), (8, 250_000, SECOND * 2), (32, 64_000, SECOND * 2)]
     {
         let mut net = Simulation::new(1);
         let link = Capacity { rate, queue };

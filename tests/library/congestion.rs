@@ -47,8 +47,9 @@ fn distant_members_are_reported_as_too_far_and_send_little() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn heavy_jitter_is_not_reported_as_loss() {
-    for reorders in sample(1, [false, true]) {
+    for reorders in [false, true] {
         let mut net = Simulation::new(1);
         let members = net.start(5, |builder| builder.start());
         net.run_for(SECOND * 20);

@@ -203,8 +203,9 @@ fn r38_healthy_host_does_not_drain_beside_a_lossy_and_a_crashed_peer() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r38_lossy_host_drains_although_its_route_has_become_longer() {
-    for (delay_ms, lossless_s) in sample(1, [(10, 0), (40, 0), (20, 40), (40, 40)]) {
+    for (delay_ms, lossless_s) in [(10, 0), (40, 0), (20, 40), (40, 40)] {
         let (mut net, members) = cluster(1, 5);
         net.set_member_delay(3, MILLISECOND * delay_ms);
         net.run_for(SECOND * lossless_s);
@@ -216,6 +217,7 @@ fn r38_lossy_host_drains_although_its_route_has_become_longer() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r38_lossy_host_drains_behind_a_narrow_uplink() {
     let (mut net, members) = cluster(1, 12);
     // A probe takes 24 ms of this uplink, so five in a burst would look like a full queue.

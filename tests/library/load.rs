@@ -29,8 +29,9 @@ fn calls_are_isolated_under_generated_load() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn calls_complete_under_generated_strain() {
-    for seed in sample(1, (4..30).step_by(5)) {
+    for seed in (4..30).step_by(5) {
         let name = generated_name(Some("load"), seed);
         let outcome = run(&Scenario::read(name.as_ref(), None).unwrap(), seed).unwrap();
         assert!(outcome.passed(), "{name}: {:#?}", outcome.violations);

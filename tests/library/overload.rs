@@ -331,6 +331,7 @@ fn dropped_calls_count_like_timeouts() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn pool_of_workers_loses_nothing_once_the_period_after_a_stall_is_over() {
     let (mut net, members) = cluster(2, 20, slow_handler);
     let (me, to) = (&members[0], members[1].id());

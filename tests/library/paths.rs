@@ -236,6 +236,7 @@ fn jitter_is_not_a_queue() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn longer_route_is_not_a_queue() {
     let path = Path { round_trip_ms: 20, loss: 0.01, ..WIDE };
     assert_uses(path, 85.0, |net| net.set_delay(MILLISECOND * 50, MILLISECOND * 50));
@@ -304,8 +305,9 @@ fn dropped_of_four_streams(path: Path) -> f64 {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn streams_overflow_a_short_queue_only_by_the_loss_budget() {
-    for round_trip_ms in sample(1, [20, 50, 100]) {
+    for round_trip_ms in [20, 50, 100] {
         assert!(dropped_of_four_streams(Path { round_trip_ms, queue_ms: 10, ..NARROW }) <= 6.0);
     }
 }

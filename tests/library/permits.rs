@@ -107,6 +107,7 @@ fn cancellation_frees_the_permit_unless_the_context_is_kept() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn two_slow_callers_leave_a_permit_for_a_third() {
     for (limit, head_start) in
         [(8, Duration::ZERO), (8, SECOND), (8, SECOND * 6), (20, SECOND), (64, SECOND)]

@@ -66,6 +66,7 @@ fn full_nodes_are_deterministic_across_processes() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn link_model_traffic_matches_full_nodes() {
     for loss_ppm in [0, 100_000] {
         let setup = || Setup { loss_ppm, ..Setup::new(10, 5).rings(7) };

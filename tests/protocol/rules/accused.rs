@@ -99,6 +99,7 @@ fn r4_member_accused_on_tolerated_number_of_rings_stays_live_and_monitored() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r4_more_accusers_than_tolerated_do_not_remove_member() {
     let mut world = converged(20, 7, 3);
     let victim = 3;

@@ -315,6 +315,7 @@ fn r15_expired_observer_reports_nobody_down() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r17_audits_tolerate_a_link_that_keeps_failing_briefly() {
     for (down_ms, up_ms) in [(700, 300), (1700, 700), (1800, 400)] {
         let mut world = World::converged(shipped(10, 1));

@@ -113,6 +113,7 @@ fn first_accused(world: &World, gone: &[usize], crashed: Mono) -> Vec<f64> {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r1_staggered_monitors_detect_crash_within_one_period() {
     let mut world = converged(60, 23, 2);
     let params = world.params();
@@ -192,6 +193,7 @@ fn r1_dial_started_before_restart_does_not_cause_accusation() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r7_push_reaches_all_members_without_digest_sync() {
     let mut world = converged(120, 23, 6);
 
@@ -233,6 +235,7 @@ fn r1_clock_skew_and_jumps_cause_no_removals() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r2_simultaneous_crash_of_half_the_cluster_converges() {
     let mut world = converged(40, 23, 5);
 

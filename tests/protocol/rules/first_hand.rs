@@ -125,6 +125,7 @@ fn newcomer_among_dead(live: usize, members: usize) {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r13_newcomer_sees_exactly_the_running_members_live() {
     newcomer_among_dead(10, 120);
 }

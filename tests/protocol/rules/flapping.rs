@@ -102,6 +102,7 @@ fn r14_explanation_tells_when_a_member_goes_down_and_returns() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r14_members_return_after_each_network_outage() {
     for members in [2, 3, 5, 9] {
         let mut world = converged(members, 23, 1);
@@ -181,6 +182,7 @@ impl Interceptor for MuteTo {
 
 /// A member's connectivity recovers, but six of its successors no longer respond to its pings.
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r14_selectively_mute_attackers_do_not_block_recovery() {
     let mut world = converged(40, 23, 5);
     let unhealthy = 7;

@@ -330,6 +330,7 @@ fn r34_closing_an_idle_link_loses_no_message_or_request() {
 
 /// QUIC closes a link after a minute of silence, without draining it.
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r34_silent_link_does_not_time_out_before_it_has_drained() {
     for preset in [Preset::Lan, Preset::Wan] {
         let mut setup = Setup::new(8, 1).rings(1).quic();

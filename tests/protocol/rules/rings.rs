@@ -176,6 +176,7 @@ impl Placement {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r4_accusations_that_skip_suspected_members_force_no_rebuttals() {
     let (rings, t) = (7, 3);
     let mut world = converged(30, rings, 1);

@@ -25,6 +25,7 @@ fn r7_additional_accusations_spread_with_few_syncs() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn r7_accusation_push_omits_widely_known_notes() {
     let mut world = converged(60, 19, 1);
     for ring in 0..19 {

@@ -62,6 +62,7 @@ fn ring_stripper() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn epoch_pumper() {
     for params in ["", "flap = true", "leap = 1000000000000000000"] {
         let mut world = run_attack("epoch-pumper", params, s(6));

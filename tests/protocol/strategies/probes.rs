@@ -95,6 +95,7 @@ fn false_alarmer() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn relay_flooder() {
     let mut world = converged();
     corrupt(&mut world, "relay-flooder", &super::ATTACKERS, "victim = 1");

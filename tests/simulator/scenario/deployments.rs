@@ -70,7 +70,7 @@ fn member_joins_only_once_an_earlier_fault_of_its_host_has_ended() {
 fn shared_cores_slow_down_a_start() {
     let converged_at = |keys| {
         let outcome =
-            outcome(&format!("members = 8\nuntil = '10s'\nstart = 'bootstrap'\n{keys}"), 1);
+            outcome(&format!("members = 24\nuntil = '3s'\nstart = 'bootstrap'\n{keys}"), 1);
         outcome.converged_at_s.expect("the views converge")
     };
     assert!(converged_at("cpu.cores = 1") > converged_at(""));
@@ -141,6 +141,7 @@ fn calls_of_a_sender_that_cannot_join_count_as_failed() {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn calls_of_a_sender_that_cannot_enrol_count_as_failed() {
     let timeline = [
         ("1s", "ca = 'stop'"),

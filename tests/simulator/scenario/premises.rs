@@ -12,6 +12,7 @@ fn with_restart(more: &str) -> Outcome {
 }
 
 #[test]
+#[ignore = "slow; run by .ci/run"]
 fn ca_or_idle_link_switches_nothing_off() {
     let plain = with_restart("").unchecked;
     let site =
