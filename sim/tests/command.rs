@@ -31,7 +31,7 @@ fn lines(output: &Output) -> Vec<Outcome> {
 #[test]
 fn same_seed_gives_same_digest_across_processes() {
     let file = scenario("liar.toml");
-    let args = ["run", &file, "--members", "5", "--json", "--jobs", "2"];
+    let args = ["run", &file, "--members", "12", "--json", "--jobs", "2"];
     let (one, two) = (ifrit_sim(&args), ifrit_sim(&args));
     let digests =
         |output| lines(output).into_iter().map(|line| (line.seed, line.digest)).collect::<Vec<_>>();
@@ -46,7 +46,7 @@ fn same_seed_gives_same_digest_across_processes() {
         digests(&one)[1].1,
         "different seeds should give different runs"
     );
-    let here = Scenario::read(file.as_ref(), Some(5)).unwrap();
+    let here = Scenario::read(file.as_ref(), Some(12)).unwrap();
     let here = run(&here, 1).unwrap();
     assert_eq!(here.digest, digests(&one)[0].1);
 }

@@ -6,7 +6,6 @@
 //! Byzantine. *distant* has no link to the victim, and its clock is 3 s ahead.
 
 use ifrit_sim::search::{Exclude, Search};
-use ifrit_tests::sample;
 use std::num::NonZero;
 
 /// The world and the moves are written as the genes of a plan.
@@ -43,10 +42,9 @@ const TIMES: [&str; 4] = ["00", "60", "70", "80"];
 
 #[test]
 fn no_sequence_of_moves_breaks_a_guarantee() {
-    let depth = match std::env::var("DEPTH") {
-        Ok(depth) => depth.parse().expect("DEPTH is 1 to 4"),
-        Err(_) => sample(1, 1..=2).count(),
-    };
+    let default = if ifrit_tests::runs_all_cases() { 2 } else { 1 };
+    let depth =
+        std::env::var("DEPTH").map_or(default, |depth| depth.parse().expect("DEPTH is 1 to 4"));
     let jobs = std::thread::available_parallelism().map_or(1, NonZero::get);
     let (mut plans, mut failed) = (vec![WORLD.to_owned()], Vec::new());
     for time in &TIMES[..depth] {
